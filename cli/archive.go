@@ -52,10 +52,11 @@ func newSnapshotImportCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
 		Use:   "import SERVICE [FILE]",
-		Short: "Keep a tar archive as a new snapshot of a service",
+		Short: "Keep a tar archive or a dump as a new snapshot of a service",
 		Long: "Read a plain tar archive, from FILE or standard input, and keep it as the newest snapshot of a deployed service.\n" +
+			"A database on a server also takes what pg_dump (plain or custom) or mysqldump has written, with or without gzip.\n" +
 			"The service itself does not change. isonomia restore gives it the data of the snapshot.",
-		Example:           "  isonomia snapshots import staff staff.tar && isonomia restore staff\n  tar -C /old/data -c . | isonomia snapshots import staff",
+		Example:           "  isonomia snapshots import staff staff.tar && isonomia restore staff\n  tar -C /old/data -c . | isonomia snapshots import staff\n  pg_dump --format=custom shop | isonomia snapshots import db",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -74,6 +75,9 @@ func newSnapshotImportCommand(c *console) *cobra.Command {
 			}
 			if c.json {
 				return c.printJSON(taken)
+			}
+			for _, warning := range taken.Warnings {
+				c.warn(warning)
 			}
 			c.sayf("%s", snapshotText(taken))
 			return nil

@@ -273,6 +273,7 @@ type ImportOptions struct {
 	// access control lists are then dropped.
 	Foreign bool
 	Key     *[32]byte // as in StateOptions
+	File    string    // as in archive.Options
 }
 
 // ImportTar makes a snapshot of a tar archive: see archive.Import. After an error, the next Collect removes what was
@@ -300,7 +301,7 @@ func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions, 
 	}
 	var stored atomic.Uint64
 	objects := s.snapshotWriter(key, by, &stored)
-	got, err := archive.ImportOver(ctx, seed, r, objects, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign})
+	got, err := archive.ImportOver(ctx, seed, r, objects, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File})
 	if err == nil {
 		info = StateInfo{Totals: got.Root.Dir.Totals, Read: got.Read, Skipped: got.Skipped}
 		err = s.putRoot(ctx, objects, got.Root, nil, &info)

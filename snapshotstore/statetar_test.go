@@ -94,6 +94,26 @@ func tarOf(t testing.TB, headers ...tar.Header) []byte {
 	return b.Bytes()
 }
 
+func TestImportOfOneFile(t *testing.T) {
+	t.Parallel()
+	s, content := stateStore(t, Options{}), noise(1, 100)
+	opts := ImportOptions{File: "dump.sql", Limits: Limits{Bytes: 100}}
+	info, err := s.ImportTar(ctxb, strings.NewReader(content), opts)
+	check(t, err)
+	archive := tar.NewReader(bytes.NewReader(exportTar(t, s, info.Root)))
+	h, err := archive.Next()
+	for err == nil && h.Typeflag == tar.TypeDir {
+		h, err = archive.Next()
+	}
+	check(t, err)
+	if got, _ := io.ReadAll(archive); !strings.HasSuffix(h.Name, opts.File) || string(got) != content || info.Bytes != 100 {
+		t.Errorf("%s has %d bytes; %+v", h.Name, len(got), info)
+	}
+	if _, err := s.ImportTar(ctxb, strings.NewReader(content+"x"), opts); !errors.Is(err, tree.ErrTooManyBytes) {
+		t.Errorf("a byte too many: %v", err)
+	}
+}
+
 func TestImportRefuses(t *testing.T) {
 	t.Parallel()
 	s := stateStore(t, Options{})

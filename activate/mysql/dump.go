@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
 )
 
 // A payload's files.
 const (
 	tablesFile      = "1-tables.sql"
 	rowsFile        = "2-rows.sql"
-	definitionsFile = "definitions.json"
+	definitionsFile = dumps.MySQLExport
 )
 
 // Dump saves the definitions, the rows and the sums of their hashes, all as of one moment.

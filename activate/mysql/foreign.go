@@ -51,9 +51,13 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	if err := checkArchive(p.Dir, files, said, c.is); err != nil {
 		return nil, err
 	}
+	var source dumpedDatabase
+	edit := func(line []byte) []byte {
+		return loadable(withoutDefiner(c.is.fromDump(source.unnamed(line))), said.Name)
+	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), forTables, func(line []byte) []byte { return loadable(withoutDefiner(c.is.fromDump(line)), said.Name) }); err != nil {
+			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), forTables, edit); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,8 @@
 package mysql
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -65,4 +67,32 @@ func edges(path string) (head, tail string, err error) {
 	first, errFirst := io.ReadAll(io.NewSectionReader(f, 0, edgeBytes))
 	last, errLast := io.ReadAll(io.NewSectionReader(f, max(0, size-edgeBytes), edgeBytes))
 	return string(first), string(last), errors.Join(err, errFirst, errLast)
+}
+
+var (
+	// namesDatabase matches the statements in which a dump program names its database: their start, the name, and the rest.
+	namesDatabase = regexp.MustCompile("^(USE|ALTER DATABASE|CREATE DATABASE /\\*!32312 IF NOT EXISTS\\*/|/\\*!40000 DROP DATABASE IF EXISTS) (`(?:[^`]|``)+`)((?s).*)")
+	// seedsReplica matches what --master-data adds. That needs global rights.
+	seedsReplica = regexp.MustCompile(`^(CHANGE (MASTER|REPLICATION SOURCE) TO |SET GLOBAL gtid_slave_pos)`)
+)
+
+// dumpedDatabase is the first one that a dump names, in its quotes.
+type dumpedDatabase string
+
+// unnamed edits a line of a dump, so that what it says of that database applies to the session's. The server refuses what it says of others.
+func (d *dumpedDatabase) unnamed(line []byte) []byte {
+	if seedsReplica.Match(line) {
+		return []byte("\n")
+	}
+	found := namesDatabase.FindSubmatch(line)
+	if found == nil {
+		return line
+	}
+	if *d = cmp.Or(*d, dumpedDatabase(found[2])); string(found[2]) != string(*d) {
+		return line
+	}
+	if verb, options := string(found[1]), found[3]; verb == "ALTER DATABASE" || strings.HasPrefix(verb, "CREATE") && bytes.Contains(options, []byte("CHARACTER SET")) {
+		return append([]byte("ALTER DATABASE"), options...)
+	}
+	return []byte("\n")
 }

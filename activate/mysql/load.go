@@ -12,11 +12,12 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
 )
 
 // Files of imported payloads and of those from earlier releases: one plain dump, and the accounts.
 const (
-	plainFile    = "dump.sql"
+	plainFile    = dumps.PlainFile
 	accountsFile = "accounts.json"
 )
 

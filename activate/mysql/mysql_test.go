@@ -55,6 +55,7 @@ func TestServer_Long(t *testing.T) {
 	t.Parallel()
 	d := start(t)
 	t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, d) })
+	t.Run("mysqldump", func(t *testing.T) { t.Parallel(); fromMysqldump(t, d) })
 	t.Run("login", func(t *testing.T) { t.Parallel(); login(t, d) })
 	t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, d) })
 	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, d) })

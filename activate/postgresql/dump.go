@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
 )
 
 // A payload's files. The first three are pg_dump's sections: pre-data, data and post-data.
@@ -25,7 +26,7 @@ const (
 	beforeFile     = "1-before.sql"
 	rowsFile       = "2-rows.sql"
 	afterFile      = "3-after.sql"
-	propertiesFile = "database.json"
+	propertiesFile = dumps.PostgreSQLExport
 
 	lockWait = "10s"      // of a worker, should the guard fail to act
 	key      = "isonomia" // of \restrict while dumping: the lines are dropped

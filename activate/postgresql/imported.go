@@ -22,6 +22,7 @@ type archive struct {
 	mender        *mender
 	source        string   // the name of the exported database; "": not known
 	owners        []string // the roles that may own its objects; NAME.owner is a member of each
+	begun         bool     // a raw dump has come to its first object
 }
 
 // newArchive decides which roles an archive may act as: new ones, and those without rights beyond this database.
@@ -37,7 +38,7 @@ func (c component) newArchive(database, dir string, m *mender, on serverRoles) *
 	}
 	for _, r := range m.of.Roles {
 		is, exists := on.has[r.Name]
-		if !isGuest(r.Name) && !r.can(superuser) && !strings.HasPrefix(r.Name, "isonomia_") && (!exists || is.ours && !is.theirs && !is.powerful) {
+		if !m.of.raw && !isGuest(r.Name) && !r.can(superuser) && !strings.HasPrefix(r.Name, "isonomia_") && (!exists || is.ours && !is.theirs && !is.powerful) {
 			a.owners = append(a.owners, r.Name)
 		}
 	}
@@ -61,6 +62,9 @@ func (a *archive) renamed(role string) string {
 
 // ownerFor returns the role that gets the objects of a role of the source.
 func (a *archive) ownerFor(role string) string {
+	if a.mender.of.raw {
+		return a.heir()
+	}
 	if role = a.renamed(role); slices.Contains(a.owners, role) {
 		return role
 	}
@@ -128,11 +132,24 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 		_, back := a.ask(context.WithoutCancel(ctx), "ALTER ROLE "+identifier(a.ownerRole())+" NOLOGIN BYPASSRLS;")
 		err = errors.Join(err, back)
 	}
-	if err != nil || a.mender.of.Server == "" {
+	if err == nil && a.mender.of.raw {
+		err = a.administer(ctx, a.database, a.handOver())
+	}
+	if err != nil {
 		return err
+	}
+	_ = a.administer(ctx, a.database, analyse) // else autovacuum does it later
+	if a.mender.of.Server == "" && !a.mender.of.raw {
+		return nil
 	}
 	return a.putProperties(ctx)
 }
+
+// analyse gives the planner the statistics that a dump lacks. The server evaluates a table's expressions as its owner.
+const analyse = `SET synchronous_commit = off;
+SELECT format('ANALYZE %s', c.oid::regclass) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
+	WHERE relkind IN ('r', 'm', 'p') AND NOT relispartition AND NOT rolsuper AND ` + users + ` \gexec
+`
 
 // load makes all objects as NAME.owner, and in a second pass gives them to their owners.
 func (a *archive) load(ctx context.Context, sections []section, run func(io.Reader) error) (err error) {
@@ -186,7 +203,7 @@ func (a *archive) withoutOwners(s dumpStatement) string {
 	if s.bare == "" {
 		return s.text
 	}
-	if ownership.MatchString(s.bare) || omitted.MatchString(s.bare) {
+	if ownership.MatchString(s.bare) || omitted.MatchString(s.bare) || a.mender.of.raw && a.needless(s) {
 		return ""
 	}
 	if f := s.find(createSchema); f != nil { // an extension may be in it already
@@ -208,7 +225,7 @@ func (a *archive) onlyOwners(s dumpStatement) string {
 		return ""
 	}
 	owner := a.ownerFor(unquote(f[2]))
-	if owner == a.ownerRole() && strings.HasSuffix(f[1], " OWNER TO ") || strings.HasPrefix(f[1], "ALTER DATABASE ") {
+	if (owner == a.ownerRole() || a.mender.of.raw) && strings.HasSuffix(f[1], " OWNER TO ") || strings.HasPrefix(f[1], "ALTER DATABASE ") {
 		return ""
 	}
 	return f[1] + identifier(owner) + f[3]

@@ -19,12 +19,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
 // Files of imported payloads and of those from earlier releases: one plain dump, and the roles.
 const (
-	plainFile = "dump.sql"
+	plainFile = dumps.PlainFile
 	rolesFile = "roles.json"
 )
 
@@ -91,6 +92,11 @@ func blameServer(err error) error {
 }
 
 func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *mender) error {
+	remove, err := c.expandCustom(ctx, p.Dir)
+	if err != nil {
+		return err
+	}
+	defer remove()
 	d, err := describe(p)
 	if err == nil {
 		err = suitHeaders(p.Dir, pglocal.Major(d.Server))
@@ -114,6 +120,11 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 		return err
 	}
 	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older replaced state; if it cannot be dropped, there are two
+	if fromElsewhere(p) && d.Server == "" {
+		if err := c.chooseLocale(ctx, in, p, d, roles.major); err != nil {
+			return err
+		}
+	}
 	return m.make(ctx, in, c, d.create(tablespaces, roles.major), func(name string) error {
 		if err := c.importCollations(ctx, name, p.Dir, d); err != nil {
 			return err
@@ -204,7 +215,9 @@ func describe(p activate.Payload) (*description, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		d := &description{Encoding: p.Facts["encoding"], Collate: p.Facts["collate"], CType: p.Facts["ctype"], Public: true}
 		if d.Roles, err = dbserver.ReadList[role](filepath.Join(p.Dir, rolesFile)); errors.Is(err, fs.ErrNotExist) {
-			err = nil
+			if err = nil; fromElsewhere(p) {
+				err = d.readRaw(filepath.Join(p.Dir, plainFile))
+			}
 		}
 		return d, errors.Join(err, d.check(), checkEnd(filepath.Join(p.Dir, plainFile)))
 	}

@@ -1,11 +1,15 @@
 package postgresql
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -38,3 +42,27 @@ func (s server) newOptions(ctx context.Context, in activate.Instance) (string, e
 	err = d.setLocale(in, version)
 	return d.create(nil, version), err
 }
+
+// chooseLocale leaves an imported dump the locale that it records. That of the settings stands in for none, and for one that
+// the server lacks.
+func (c component) chooseLocale(ctx context.Context, in activate.Instance, p activate.Payload, d *description, major int) error {
+	recorded := cmp.Or(d.Locale, d.Collate)
+	if recorded == "" {
+		return d.setLocale(in, major)
+	}
+	trial := c.name + loading
+	_, err := c.ask(ctx, drop(trial)+fmt.Sprintf("CREATE DATABASE %s TEMPLATE template0 %s;", identifier(trial), d.create(nil, major))+drop(trial))
+	failed, ok := errors.AsType[*runner.Error](err)
+	if !ok || !refusesLocale.MatchString(failed.Stderr) {
+		return err
+	}
+	if types.Locale.In(in.Settings) == "" {
+		return activate.Untried(fmt.Errorf("the server cannot give the dump its locale %.80q: install that, or name another in the service's setting %s (%s)", recorded, types.Locale, failed.Stderr))
+	}
+	if p.Omit != nil {
+		p.Omit(fmt.Sprintf("its locale %.80q, which the server lacks", recorded))
+	}
+	return d.setLocale(in, major)
+}
+
+var refusesLocale = regexp.MustCompile(`ERROR: .*(?i:locale|ICU)`)

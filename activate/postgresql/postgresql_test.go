@@ -57,6 +57,7 @@ func TestServer_Long(t *testing.T) {
 	t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, c) })
 	t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, c) })
 	t.Run("locale", func(t *testing.T) { t.Parallel(); sortsByItsLocale(t, c) })
+	t.Run("pg_dump", func(t *testing.T) { t.Parallel(); fromPgDump(t, c) })
 	t.Run("login", func(t *testing.T) { t.Parallel(); login(t, c) })
 	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, c) })
 	t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, c) })

@@ -38,6 +38,8 @@ type description struct {
 
 	administrator string   // who read it from the server
 	left          []string // what a dump omits, apart from the rights of roles
+	raw           bool     // it was read from a raw dump
+	rowSecurity   bool     // which has tables with that
 }
 
 type setting struct {

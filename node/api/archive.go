@@ -68,7 +68,7 @@ func (c *Client) ExportSnapshot(ctx context.Context, system, service string, gen
 	return nil
 }
 
-// ImportSnapshot makes a tar archive the newest snapshot of a service. Nothing is restored by that.
+// ImportSnapshot makes a tar archive, or the dump of a database, the newest snapshot of a service. Nothing is restored by that.
 func (c *Client) ImportSnapshot(ctx context.Context, system, service string, tar io.Reader) (SnapshotTaken, error) {
 	var out SnapshotTaken
 	path := "/v1/snapshots/archive?" + snapshotQuery(system, service, nil)

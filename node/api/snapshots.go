@@ -52,6 +52,8 @@ type SnapshotTaken struct {
 	Pause time.Duration `json:"pause"` // nanoseconds for which the service was stopped
 	// LeftOut names what of the state is not in the snapshot, with the reason: "app.sock (a socket)".
 	LeftOut []string `json:"left_out"`
+	// Warnings say what a restore of an imported dump may change.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // RestoreRequest is the body of POST /v1/restore.

@@ -5,14 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -100,9 +104,16 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, err := n.cfg.Store.ImportTar(r.Context(), r.Body, snapshotstore.ImportOptions{Foreign: true, Key: key, Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
+	var info snapshotstore.StateInfo
+	warnings, err := receive(s, inst, r.Body, func(file string, content io.Reader) (err error) {
+		info, err = n.cfg.Store.ImportTar(r.Context(), content, snapshotstore.ImportOptions{Foreign: true, Key: key, File: file, Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
+		return err
+	})
 	var entry *snapshotstore.EntryError
+	var wrong *dumps.Refusal
 	switch {
+	case errors.As(err, &wrong):
+		return nil, &api.Error{Code: api.CodeUsage, Message: wrong.Why, Hint: wrong.Hint}
 	case errors.Is(err, snapshotstore.ErrTar), errors.As(err, &entry):
 		return nil, &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	case err != nil:
@@ -113,7 +124,22 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	snap, fresh, err := n.cfg.Agent.Catalogue.Add(r.Context(), state.Snapshot{System: inst.System, Service: inst.Service, Container: inst.Container, Type: inst.Spec.Type,
 		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: n.id.ID, At: time.Now().UTC(),
 		Ownership: true, Why: "imported", Encrypted: key != nil}, true)
-	return api.SnapshotTaken{Snapshot: n.describe(snap), New: fresh}, err
+	return api.SnapshotTaken{Snapshot: n.describe(snap), New: fresh, Warnings: warnings}, err
+}
+
+// receive passes an upload for an instance to store. What is for a database is checked on the way.
+func receive(s *state.State, r state.Instance, upload io.Reader, store dumps.Store) (warnings []string, err error) {
+	if !dumps.Takes(r.Spec.Type) {
+		return nil, store("", upload)
+	}
+	node := s.Nodes.At(r.Node)
+	to := dumps.Target{Type: r.Spec.Type, Server: plan.ServerOf(r.InstanceSpec).VersionOn(node), Locale: types.Locale.In(r.Spec.Settings)}
+	if to.Newest = types.MajorVersion(to.Server); to.Newest != 0 {
+		for _, x := range types.Installations(node.Attributes) {
+			to.Newest = max(to.Newest, x.Major)
+		}
+	}
+	return dumps.Receive(upload, to, store)
 }
 
 func (n *Server) getDiff(r *http.Request) (any, error) {

@@ -272,8 +272,9 @@ func (n *Server) snapshotRoutes() []route.Route {
 	}, {
 		Pattern: "PUT /v1/snapshots/archive", Right: access.Deploy, Handler: handle(n.putArchive),
 		ID: "importSnapshot", Summary: "Upload a snapshot",
-		Params: route.Params{systemParam, serviceParam, consistentParam},
-		Body:   tarArchive, Answer: route.JSON[api.SnapshotTaken](),
+		Details: "For a database on a server, the body may also be what pg_dump or mysqldump has written, and may have gzip.",
+		Params:  route.Params{systemParam, serviceParam, consistentParam},
+		Body:    tarArchive, Answer: route.JSON[api.SnapshotTaken](),
 	}, {
 		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",

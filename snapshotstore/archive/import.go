@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -23,6 +25,7 @@ var Limits = tree.Limits{Entries: 1_000_000, Files: 1_000_000, Bytes: 1 << 40, D
 type Options struct {
 	Limits  tree.Limits // default Limits
 	Foreign bool        // owners, set-uid, set-gid and access control lists are dropped
+	File    string      // if set, the input is no archive, but the content of the only file, which has this name
 }
 
 // Imported is a snapshot made of an archive. Its root object is not stored yet.
@@ -52,14 +55,14 @@ func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) er
 	}
 	tail := &tailReader{r: r}
 	objects.Workers.Do(func() {
-		if err = m.run(tar.NewReader(tail)); err != nil {
-			return
-		}
-		if !tail.ended() {
+		if opts.File != "" {
+			err = m.onlyFile(opts.File, r)
+		} else if err = m.run(tar.NewReader(tail)); err == nil && !tail.ended() {
 			err = fmt.Errorf("%w: it was cut: its end mark is missing", ErrTar)
-			return
 		}
-		out.Root, err = m.root()
+		if err == nil {
+			out.Root, err = m.root()
+		}
 	})
 	out.Read, out.Skipped = m.totals.Bytes, m.skipped
 	return out, err
@@ -123,6 +126,21 @@ func (m *importer) run(r *tar.Reader) error {
 			return tree.At(path, err)
 		}
 	}
+}
+
+// onlyFile takes a file whose size is not known before its end.
+func (m *importer) onlyFile(name string, r io.Reader) error {
+	path, err := m.path(name)
+	if err != nil {
+		return &tree.EntryError{Path: name, Err: err}
+	}
+	room := int64(min(m.limits.Bytes, math.MaxInt64-1)) + 1 // one byte too many shows that it does not fit
+	content := &io.LimitedReader{R: r, N: room}
+	if err := m.member(path, &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o600, ModTime: time.Unix(0, 0)}, content); err != nil {
+		return tree.At(path, err)
+	}
+	m.totals.Bytes += uint64(room - content.N)
+	return m.limits.Check(m.totals, path)
 }
 
 // member takes one member of the archive.

@@ -1,0 +1,173 @@
+package postgresql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/dumps"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// A raw dump is one that somebody has made with pg_dump. It has no description, so that is read from its statements.
+
+// maxNamed bounds the roles, and the settings, that a raw dump may name.
+const maxNamed = 1000
+
+// expandCustom turns a payload's dump in the custom format, if it has one, into a plain one. The caller then calls remove.
+func (s server) expandCustom(ctx context.Context, dir string) (remove func(), err error) {
+	custom, _, err := statedir.Open(filepath.Join(dir, dumps.CustomFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return func() {}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer custom.Close()
+	path := filepath.Join(dir, plainFile)
+	remove = func() { _ = os.Remove(path) }
+	for i := range s.dirs { // a later version reads more formats
+		remove()
+		err = expandWith(ctx, s.dirs[i:], custom, path)
+		if failed, ok := errors.AsType[*runner.Error](err); !ok || !strings.Contains(failed.Stderr, "unsupported version") {
+			break
+		}
+		err = activate.Untried(fmt.Errorf("%w; install the PostgreSQL that has written the dump, or import it as plain SQL", err))
+	}
+	if err != nil {
+		remove()
+	}
+	return remove, err
+}
+
+// expandWith runs pg_restore without rights, a network or a server: it parses a file from elsewhere.
+func expandWith(ctx context.Context, dirs []string, custom *os.File, path string) error {
+	if _, err := custom.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	plain, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	err = runner.Run(ctx, runner.Command{Program: "pg_restore", Dirs: dirs, Args: []string{"--create", "--format=custom", "--file=-"},
+		User: runner.Nobody(), View: &runner.View{}, Isolated: true, Stdin: custom, Stdout: plain, Timeout: dbserver.LoadTimeout})
+	return errors.Join(err, plain.Close())
+}
+
+var (
+	createDatabase  = regexp.MustCompile(`^CREATE DATABASE \S+ WITH( [^;]*);\s*$`)
+	databaseOption  = regexp.MustCompile(` (\w+) = ('(?:[^']|'')*'|\w+)`)
+	databaseSetting = regexp.MustCompile(`^ALTER DATABASE \S+ SET (\S+) TO ([^;]*);\s*$`)
+	quotedValue     = regexp.MustCompile(`'(?:[^']|'')*'`)
+	securesRows     = regexp.MustCompile(`^ALTER TABLE \S+ ENABLE ROW LEVEL SECURITY;`)
+)
+
+// readRaw fills the description from the dump at path, if pg_dump has written that.
+func (d *description) readRaw(path string) error {
+	f, _, err := statedir.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	head, err := io.ReadAll(io.NewSectionReader(f, 0, dumps.HeadBytes))
+	if err != nil || !dumps.ByPgDump(head) {
+		return err
+	}
+	d.raw, d.Grants = true, []grant{{Privilege: "CONNECT"}, {Privilege: "TEMPORARY"}}
+	err = rewrite(io.Discard, f, func(s dumpStatement) string {
+		if s.bare != "" && len(d.Roles)+len(d.Settings) <= maxNamed {
+			d.note(s)
+		}
+		return ""
+	})
+	if err == nil && len(d.Roles)+len(d.Settings) > maxNamed {
+		err = fmt.Errorf("the dump names more than %d roles and settings: dump it with --no-privileges", maxNamed)
+	}
+	return err
+}
+
+// note adds what one statement of a raw dump says of its database, or of the roles that must exist.
+func (d *description) note(s dumpStatement) {
+	d.rowSecurity = d.rowSecurity || securesRows.MatchString(s.bare)
+	if f := s.find(createDatabase); f != nil {
+		d.noteOptions(f[1])
+	} else if f := s.find(databaseSetting); f != nil {
+		name, values := unquote(f[1]), quotedValue.FindAllString(f[2], -1)
+		for i := range values {
+			if values[i] = unquoteValue(values[i]); slices.Contains(lists, name) && values[i] != "" {
+				values[i] = identifier(values[i])
+			}
+		}
+		d.Settings = append(d.Settings, setting{Name: plainName(name), Value: plainName(strings.Join(values, ", "))})
+	} else if f := s.find(grantees); f != nil && !aboutDatabase.MatchString(s.bare) {
+		for _, written := range listedName.FindAllString(f[2], -1) {
+			if name := plainName(unquote(written)); written != "PUBLIC" && d.role(name).Name == "" && len(d.Roles) <= maxNamed {
+				d.Roles = append(d.Roles, role{Name: name, Stub: true})
+			}
+		}
+	}
+}
+
+func (d *description) noteOptions(text string) {
+	option := map[string]string{}
+	for _, found := range databaseOption.FindAllStringSubmatch(text, maxNamed) {
+		option[found[1]] = plainName(unquoteValue(found[2]))
+	}
+	d.Encoding, d.Collate, d.CType = option["ENCODING"], cmp.Or(option["LC_COLLATE"], option["LOCALE"]), cmp.Or(option["LC_CTYPE"], option["LOCALE"])
+	d.Provider = cmp.Or(map[string]string{"icu": "i", "builtin": "b"}[option["LOCALE_PROVIDER"]], "c")
+	d.Locale, d.Rules = cmp.Or(option["ICU_LOCALE"], option["BUILTIN_LOCALE"]), option["ICU_RULES"]
+}
+
+func unquoteValue(value string) string {
+	if len(value) < 2 || value[0] != '\'' {
+		return value
+	}
+	return strings.ReplaceAll(value[1:len(value)-1], "''", "'")
+}
+
+var (
+	// aboutDatabase matches what a raw dump says of the database under its former name, and of its tablespaces.
+	aboutDatabase = regexp.MustCompile(`^((CREATE|ALTER|DROP|(GRANT|REVOKE|COMMENT|SECURITY LABEL)[^;]* ON|ALTER ROLE \S+ IN) DATABASE |` +
+		`UPDATE pg_catalog\.pg_database |\\(connect|encoding) |SET default_tablespace )`)
+	// cleans matches what --clean puts before the first object.
+	cleans = regexp.MustCompile(`^(DROP |ALTER [^;]* DROP |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
+)
+
+// needless reports whether a statement of a raw dump has no place in an empty database of another name.
+func (a *archive) needless(s dumpStatement) bool {
+	if aboutDatabase.MatchString(s.bare) || !a.begun && cleans.MatchString(s.bare) {
+		return true
+	}
+	a.begun = a.begun || strings.HasPrefix(s.bare, "CREATE ")
+	return false
+}
+
+// heir returns the role that gets the objects of a raw dump. That is the services', which could not migrate them otherwise. But
+// policies do not bind the owner of a table.
+func (a *archive) heir() string {
+	if a.mender.of.rowSecurity {
+		return a.ownerRole()
+	}
+	return types.UsersRole(a.name)
+}
+
+// handOver returns statements that give the heir all that the load has made. A sequence follows the table of its column.
+func (a *archive) handOver() string {
+	return fmt.Sprintf(`SET synchronous_commit = off;
+SELECT format('ALTER %%s %%s OWNER TO %%I', replace(i.type, 'statistics object', 'statistics'), i.identity, %[1]s) FROM pg_shdepend s, pg_identify_object(classid, objid, 0) i
+	WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) AND deptype = 'o' AND pg_get_userbyid(refobjid) = %[2]s AND %[1]s <> %[2]s
+	AND i.type NOT IN ('extension', 'default acl', 'publication') AND coalesce(i.schema, i.identity) <> 'isonomia'
+	AND NOT EXISTS (SELECT FROM pg_depend d WHERE (d.classid, d.objid, d.objsubid) = (s.classid, s.objid, 0) AND (d.deptype IN ('e', 'i') OR d.deptype = 'a' AND i.type = 'sequence')) \gexec
+`, literal(a.heir()), literal(a.ownerRole()))
+}
