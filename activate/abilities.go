@@ -7,6 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // The optional abilities of a Module, beside Stateful. The agent finds them by type assertion, so a changed signature
@@ -44,6 +45,12 @@ type Carrier interface {
 	Sockets(stateDir string) string
 	// ServePayload recovers a payload in the directory dir, and calls use while a server without a network runs on it.
 	ServePayload(ctx context.Context, in Instance, p Payload, dir string, use func(ctx context.Context, sockets string) error) error
+}
+
+// CollationReader is a module whose servers have indexes that depend on how their machine sorts texts.
+type CollationReader interface {
+	// Collations asks the running primary in a state directory.
+	Collations(ctx context.Context, stateDir string) (types.CollationUse, error)
 }
 
 // DataLocator is a module whose states lie in a server's directory.

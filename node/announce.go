@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -69,6 +70,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	if versions := n.agent.Servers.Attribute(); versions != "" && n.cfg.Attributes[state.AttrServerVersions] == "" {
 		now.Attributes[state.AttrServerVersions] = versions
 	}
+	now.Attributes[types.AttrPostgreSQL] += n.agent.Collations.Announcement(n.fsm.State(), n.id.ID)
 	if !force && slices.Equal(have.Taken, now.Taken) && sick == have.Sick && maps.Equal(have.Attributes, now.Attributes) && have.Host == now.Host && have.Version == now.Version && have.StateMax == now.StateMax {
 		return false, nil
 	}

@@ -2,6 +2,7 @@ package pgserver
 
 import (
 	"context"
+	"debug/elf"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,7 +28,7 @@ func Installations(ctx context.Context) (all []types.Installation) {
 	for _, dir := range serverDirs("") {
 		p, err := programsIn(ctx, dir)
 		if err == nil && !slices.ContainsFunc(all, func(x types.Installation) bool { return x.Major == p.Major }) {
-			all = append(all, types.Installation{Major: p.Major, Collation: collationLibrary(ctx), Extensions: p.extensions()})
+			all = append(all, types.Installation{Major: p.Major, Collation: collationLibrary(ctx), Extensions: p.extensions(), ICU: p.icu()})
 		}
 	}
 	return all
@@ -48,6 +49,30 @@ func (p Programs) extensions() (names []string) {
 		}
 	}
 	return names
+}
+
+// icu returns the version of that library, as "ICU 72"; "" if the server has none, or has it built in.
+func (p Programs) icu() string {
+	if version, linked := p.library("libicui18n.so."); linked {
+		return "ICU " + version
+	}
+	return ""
+}
+
+// library returns the rest of the name of a library that the server is linked with.
+func (p Programs) library(prefix string) (rest string, linked bool) {
+	f, err := elf.Open(filepath.Join(p.Bin, "postgres"))
+	if err != nil {
+		return "", false
+	}
+	defer f.Close()
+	names, _ := f.ImportedLibraries() // then there are none
+	for _, name := range names {
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			return rest, true
+		}
+	}
+	return "", false
 }
 
 // libc is the last answer of getconf, which is upgraded with the C library.

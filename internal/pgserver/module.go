@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -29,6 +30,7 @@ type Module struct {
 	log *slog.Logger
 
 	standbys, copies *process.Module
+	surveys          sync.Map // the last survey, by state directory
 }
 
 var _ interface {

@@ -40,6 +40,7 @@ const (
 	ReplicaFailing   Code = "replica_failing"
 	ReplicaMisplaced Code = "replica_misplaced"
 	FailoverBlocked  Code = "failover_blocked"
+	CollationChanged Code = "collation_changed"
 
 	ArchiveStuck         Code = "archive_stuck"
 	ArchiveGap           Code = "archive_gap"
@@ -102,7 +103,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
-	ArchiveStuck: Warning, ArchiveGap: Warning,
+	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Lag is what a primary observes of one replica.
@@ -64,6 +65,10 @@ func (e *examination) checkReplicas(r *state.Instance) {
 		name := e.s.NodeName(id)
 		e.add(Problem{Code: ReplicaMisplaced, System: r.System, Service: r.Service, Node: name, Hint: "isonomia plan",
 			Message: fmt.Sprintf("the model keeps %s off the worker %s, which has a replica until another node has one in sync", r.Service, name)})
+	}
+	if stale := types.CollationUses(e.s.Nodes.At(all.Primary).Attributes)[r.CustodyKey()].Stale; stale != "" {
+		e.add(Problem{Code: CollationChanged, System: r.System, Service: r.Service, Hint: "isonomia exec " + r.Service,
+			Message: withReason(r.Service+" now sorts texts with another version of a library, so indexes may miss rows until REINDEX and a REFRESH of the collation's version", stale)})
 	}
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
 		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 func TestReplicaProblems(t *testing.T) {
@@ -36,6 +37,9 @@ func TestReplicaProblems(t *testing.T) {
 			s.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Problem: "no space"})
 		},
 			"unprotected: on n2 it fails, replica_failing: no space"},
+		"other collation": {"", func(s *scene) {
+			s.Announce(types.AttrPostgreSQL, "15::"+types.FormatCollationUses(map[string]types.CollationUse{modeltest.Server: {Stale: "by_name in db"}}), "n1")
+		}, "collation_changed: by_name in db"},
 		"failover":  {one, syncedUntil("n1"), ""},
 		"too early": {one, func(s *scene) { s.Down("n1") }, "failover_blocked: no replica is in sync"},
 		"never": {one + "\nstate { take_over = \"never\" }", syncedUntil("n1"),
@@ -45,7 +49,7 @@ func TestReplicaProblems(t *testing.T) {
 		k.happen(s)
 		var found []string
 		for _, p := range Problems(s.S, s.seen) {
-			if _, why, _ := strings.Cut(p.Message, ": "); slices.Contains([]Code{Unprotected, WritesBlocked, ReplicasMissing, ReplicaFailing, FailoverBlocked}, p.Code) {
+			if _, why, _ := strings.Cut(p.Message, ": "); slices.Contains([]Code{Unprotected, WritesBlocked, ReplicasMissing, ReplicaFailing, FailoverBlocked, CollationChanged}, p.Code) {
 				found = append(found, string(p.Code)+": "+why)
 			}
 		}

@@ -155,7 +155,6 @@ func (c *composer) cannotBePrimary(s *config.Service, id string) string {
 // cannotRead returns why a node cannot work on the files that a server writes on the node source; "" if it can.
 func (c *composer) cannotRead(s *config.Service, v majors, source, id string) string {
 	from, n := c.in.State.Nodes.At(source), c.in.State.Nodes.At(id)
-	differ := func(a, b string) bool { return a != b && a != "" && b != "" }
 	if has, needed := n.Attributes[state.AttrArch], from.Attributes[state.AttrArch]; differ(has, needed) {
 		return fmt.Sprintf("it has the architecture %s, and the data are of %s", has, needed)
 	}
@@ -186,11 +185,14 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 		return fmt.Sprintf("%s, and the data are of %d", has, v.data) + install
 	case v.data != 0 && (!runs || !reads):
 		return fmt.Sprintf("%s, and the upgrade needs both %d and %d", has, v.data, v.wanted)
-	case differ(own.Collation, theirs.Collation):
-		return fmt.Sprintf("it sorts texts with %s, and the indexes were made with %s", own.Collation, theirs.Collation)
+	default:
+		return c.sortsOtherwise(s, source, id, own, theirs)
 	}
 	return ""
 }
+
+// differ reports whether two facts of nodes are known, and are not the same.
+func differ(a, b string) bool { return a != b && a != "" && b != "" }
 
 // missingExtensions returns the extensions that the node source has and another lacks. Whether the data use them is not known here.
 func missingExtensions(s *state.State, major int, source, id string) []string {

@@ -18,7 +18,7 @@ const ReadURL = "read_url"
 // ReadPort returns the port that leads to the replicas, at the virtual address whose given port leads to the primary.
 func ReadPort(primary int) int { return primary ^ 1 } // 5433 for 5432, and never beyond 65535
 
-// AttrPostgreSQL is the attribute in which a node announces its Installations. Models do not see it.
+// AttrPostgreSQL is the attribute in which a node announces its Installations and CollationUses. Models do not see it.
 const AttrPostgreSQL = "isonomia_postgresql"
 
 // Installation describes the programs of one major version of PostgreSQL on a node.
@@ -28,14 +28,19 @@ type Installation struct {
 	Collation string
 	// Extensions are those that PostgreSQL does not ship itself.
 	Extensions []string
+	// ICU is Collation for the texts that ICU sorts.
+	ICU string
 }
 
-// FormatInstallations returns the value of AttrPostgreSQL, as "15:glibc 2.36:postgis vector,17:glibc 2.36:".
+// FormatInstallations returns the value of AttrPostgreSQL, as "15:glibc 2.36:postgis vector:ICU 72,17:glibc 2.36:".
 func FormatInstallations(all []Installation) string {
 	clean := strings.NewReplacer(",", "_", ":", "_").Replace
 	entries := make([]string, len(all))
 	for i, x := range all {
 		entries[i] = strconv.Itoa(x.Major) + ":" + clean(x.Collation) + ":" + clean(strings.Join(x.Extensions, " "))
+		if x.ICU != "" {
+			entries[i] += ":" + clean(x.ICU)
+		}
 	}
 	return strings.Join(entries, ",")
 }
@@ -43,9 +48,9 @@ func FormatInstallations(all []Installation) string {
 // Installations returns what the attributes of a node announce, the oldest version first.
 func Installations(attributes map[string]string) (all []Installation) {
 	for entry := range strings.SplitSeq(attributes[AttrPostgreSQL], ",") {
-		fields := strings.Split(entry+"::", ":")
+		fields := strings.Split(entry+":::", ":")
 		if major, err := strconv.Atoi(fields[0]); err == nil && major > 0 {
-			all = append(all, Installation{major, fields[1], strings.Fields(fields[2])})
+			all = append(all, Installation{major, fields[1], strings.Fields(fields[2]), fields[3]})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Installation) int { return a.Major - b.Major })

@@ -28,10 +28,15 @@ var safeValues = map[string][]string{
 	"wal_level":          {"replica", "logical"},
 }
 
+// switches are the module's settings that have only one value.
+var switches = map[string]string{PostgreSQLCollations.name: AnyCollation}
+
 // PostgreSQLParameter returns the one spelling of a setting of a PostgreSQLServer. PostgreSQL ignores case.
 func PostgreSQLParameter(name string) string {
-	if strings.EqualFold(name, PostgreSQLPrograms.name) {
-		return PostgreSQLPrograms.name
+	for _, own := range Of(PostgreSQLServer).Settings {
+		if strings.EqualFold(name, own.name) {
+			return own.name
+		}
 	}
 	return strings.ToLower(name)
 }
@@ -55,6 +60,9 @@ func RefusedParameter(name string) (why, hint string) {
 func RefusedValue(name, value string) (why, hint string) {
 	if safe := safeValues[strings.ToLower(name)]; safe != nil && !slices.Contains(safe, strings.ToLower(value)) {
 		return "with this value a failure could lose acknowledged commits", `Remove it, or write "` + safe[0] + `".`
+	}
+	if only, is := switches[PostgreSQLParameter(name)]; is && value != only {
+		return "it has no such value", `Remove it, or write "` + only + `".`
 	}
 	if strings.ContainsAny(value, "\x00\r\n") {
 		return "its value is not one line of text", "Write it on one line."

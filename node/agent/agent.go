@@ -106,6 +106,7 @@ type Agent struct {
 	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
 	Replication *replication.Manager
+	Collations  *Collations
 
 	cfg       Config
 	modules   modules
@@ -148,6 +149,7 @@ func New(cfg Config) *Agent {
 	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}
 	a.comparisons.kept.path = filepath.Join(cfg.Dir, "baselines.json")
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
+	a.Collations = &Collations{changed: a.Servers.changed, found: map[string]types.CollationUse{}}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
@@ -165,7 +167,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.sweepServers()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
-		a.takeScheduled, a.verifyDue, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.takeScheduled, a.verifyDue, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()

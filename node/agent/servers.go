@@ -39,7 +39,7 @@ func (v *ServerVersions) Attribute() string {
 	return ""
 }
 
-// Changed returns a channel that signals when Attribute has changed.
+// Changed returns a channel that signals when Attribute has changed, or Collations have.
 func (v *ServerVersions) Changed() <-chan struct{} { return v.changed }
 
 // watchedServer is a server with its last answer, which holds while the server is down.
