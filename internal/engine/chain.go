@@ -18,7 +18,9 @@ type Cut struct {
 	Lineage  string
 	At       time.Time // every commit until then is included
 	Activity string    // what Spool.Activity returns until there are further writes
-	Segment  string    // the name of the last one
+	Segment  string    // the name of the last whole one
+	// Tail is where the cut ends in the segment after that, and Mark is a position shortly before. Both are 0 if it ends with Segment.
+	Tail, Mark Position
 }
 
 // Spool is where a primary or a standby keeps its WAL until a chain has it.
@@ -37,6 +39,8 @@ type ChainSource interface {
 	Facts() map[string]string
 	// Cut ends the present segment, and waits until it is in the spool.
 	Cut(context.Context) (Cut, error)
+	// CutWithin is like Cut, but lets the present segment go on if it can. Replicas are sent the whole rest of one that ends.
+	CutWithin(context.Context) (Cut, error)
 	// BaseBackup copies the data. They need the WAL from a Cut before it to one after it.
 	BaseBackup(context.Context, io.Writer) error
 	// WAL returns the writer of what extends a chain to a cut. first and last are as in state.Archive. Both may fail with ErrGap.

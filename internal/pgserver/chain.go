@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. endFile names the last one.
+// A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. endFile names the last whole one.
 const endFile = "isonomia_end"
 
 var _ activate.Archiver = (*Module)(nil)
@@ -56,15 +56,19 @@ func (l Layout) Cut(ctx context.Context) (engine.Cut, error) {
 	if err != nil {
 		return c, fmt.Errorf("switch the WAL: %w", err)
 	}
-	for began := time.Now(); !l.hasSpooled(c.Lineage, end); wait.For(ctx, pollPause(began)) {
+	return c, l.awaitArchiver(ctx, end, func() bool { return l.hasSpooled(c.Lineage, end) })
+}
+
+func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) error {
+	for began := time.Now(); !done(); wait.For(ctx, pollPause(began)) {
 		switch spool, err := os.Stat(l.Spool()); {
 		case ctx.Err() != nil || err != nil:
-			return c, cmp.Or(ctx.Err(), err)
+			return cmp.Or(ctx.Err(), err)
 		case !l.Runs() || min(time.Since(began), time.Since(spool.ModTime()).Abs()) > archiverTimeout:
-			return c, fmt.Errorf("the server has not copied segment %s to %s; its log says why", end, l.Spool())
+			return fmt.Errorf("the server has not copied segment %s to %s; its log says why", g, l.Spool())
 		}
 	}
-	return c, nil
+	return nil
 }
 
 // switchWAL first commits an empty transaction. A recovery knows that it has reached a time only by a later commit.
@@ -109,22 +113,20 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 	if !ok {
 		return nil, fmt.Errorf("%q names no segment", to.Segment)
 	}
-	notes := map[string]string{endFile: to.Segment}
-	historyFile := path.Join(walDir, end.historyFile())
-	if end.timeline > 1 {
-		text, err := l.readData(historyFile, segmentSize)
-		if err != nil {
-			return nil, err
-		}
-		notes[historyFile] = string(text)
-	}
-	history, err := parseHistory(notes[historyFile])
+	notes := map[string]string{endFile: to.Segment, tailFile: fmt.Sprintf(tailNote, to.Segment, to.Mark)}
+	text, history, err := l.history(end)
 	if err != nil {
 		return nil, err
 	}
+	if end.timeline > 1 {
+		notes[path.Join(walDir, end.historyFile())] = text
+	}
 	base, _ := parseSegment(first)
 	head, _ := parseSegment(last) // no timeline descends from that of a wrong name
-	needed, err := continuation(base, head, end, history, func(g segment) bool { return l.hasSpooled(to.Lineage, g) })
+	var needed []segment
+	if to.Tail == 0 || head != end {
+		needed, err = continuation(base, head, end, history, func(g segment) bool { return l.hasSpooled(to.Lineage, g) })
+	}
 	return func(w io.Writer) error {
 		out := tar.NewWriter(w)
 		for _, g := range needed {
@@ -132,8 +134,29 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 				return err
 			}
 		}
+		if to.Tail != 0 {
+			name, content, err := l.readTail(end, to.Tail)
+			if err == nil {
+				err = addFile(out, name, content)
+			}
+			if err != nil {
+				return err
+			}
+		}
 		return endTar(out, notes)
 	}, err
+}
+
+// history returns the history file of a segment's timeline, and what parseHistory makes of it.
+func (l Layout) history(of segment) (text string, ends []segment, err error) {
+	if of.timeline <= 1 {
+		return "", nil, nil
+	}
+	b, err := l.readData(path.Join(walDir, of.historyFile()), segmentSize)
+	if err == nil {
+		ends, err = parseHistory(string(b))
+	}
+	return string(b), ends, err
 }
 
 func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {

@@ -187,7 +187,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
 	text, err := s.note(engine.TargetFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", fellShort, (end.number+1)*segmentSize)
+		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", fellShort, s.chainEnd(end))
 		return r, nil
 	}
 	at, badTime := time.Parse(time.RFC3339Nano, text)
@@ -197,7 +197,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 
 // replay recovers the data in single-user mode, which has no socket and ends with a clean shutdown.
 func (s Server) replay(ctx context.Context, r recovery) error {
-	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, engine.TargetFile)
+	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, tailFile, engine.TargetFile)
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}

@@ -24,10 +24,19 @@ type chainWork struct {
 	gap    time.Time      // where a chain ends that cannot be continued
 }
 
-// addToChain adds the newest WAL to the server's chain. It then begins a new one, if it must or base is set.
-func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, base bool, label func(*state.Snapshot)) (state.Snapshot, error) {
-	w := &chainWork{Manager: m}
-	err := w.open(ctx, r)
+// extent is how much a turn does.
+type extent int
+
+const (
+	withinSegment extent = iota // the present segment goes on, so the replicas are not sent its rest
+	wholeSegment
+	withBase
+)
+
+// addToChain adds the newest WAL to the server's chain. It then begins a new one, if it must or is told to.
+func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, how extent, label func(*state.Snapshot)) (state.Snapshot, error) {
+	w, base := &chainWork{Manager: m}, how == withBase
+	err := w.open(ctx, r, how)
 	if err == nil && base {
 		err = w.extend(ctx, nil)
 	} else if err == nil {
@@ -46,7 +55,7 @@ func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance
 	return w.head, err
 }
 
-func (w *chainWork) open(ctx context.Context, r state.Instance) (err error) {
+func (w *chainWork) open(ctx context.Context, r state.Instance, how extent) (err error) {
 	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum nothing could be recorded
 		return err
 	}
@@ -60,7 +69,11 @@ func (w *chainWork) open(ctx context.Context, r state.Instance) (err error) {
 	if w.server, err = module.ChainSource(ctx, w.target.Instance); err != nil {
 		return err
 	}
-	w.cut, err = w.server.Cut(ctx)
+	cut := w.server.Cut
+	if how == withinSegment {
+		cut = w.server.CutWithin
+	}
+	w.cut, err = cut(ctx)
 	w.head, _ = plan.OpenChain(w.state, r.CustodyKey(), w.cut.Lineage)
 	return err
 }

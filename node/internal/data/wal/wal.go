@@ -159,7 +159,13 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 	calm := now.Sub(r.At).Abs() >= turnEvery && now.Sub(ar.cut.At).Abs() >= turnEvery // a cut delays commits, of which a switchover leaves many
 	extend := open && (joined || due && calm)
 	if now.After(ar.wal.retry) && (base || extend) {
-		if _, err := m.addToChain(ctx, ar, r, base, nil); err != nil && ctx.Err() == nil {
+		how := withinSegment
+		if base {
+			how = withBase
+		} else if joined {
+			how = wholeSegment
+		}
+		if _, err := m.addToChain(ctx, ar, r, how, nil); err != nil && ctx.Err() == nil {
 			m.cfg.Log.Warn("archiving", "service", service, "err", err)
 		}
 	}
@@ -186,7 +192,10 @@ func (m *Manager) Snapshot(ctx context.Context, r state.Instance, label func(*st
 	defer func() { <-ar.turn }()
 	s := m.cfg.Cluster.State()
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
-	return m.addToChain(ctx, ar, r, label != nil && plan.ChainVerdict(s, newest).Bad(), label)
+	if label != nil && plan.ChainVerdict(s, newest).Bad() {
+		return m.addToChain(ctx, ar, r, withBase, label)
+	}
+	return m.addToChain(ctx, ar, r, wholeSegment, label)
 }
 
 // Failures returns why archives are stuck, by custody key.
