@@ -30,11 +30,16 @@ const (
 const alteredFile = "postgresql.auto.conf"
 
 // access lets the superuser in through the private socket only.
-const access = `local all,replication postgres trust
+func (s Server) access() string {
+	network := "host"
+	if s.requiresTLS() {
+		network = "hostssl"
+	}
+	return `local all,replication postgres trust
 local all all scram-sha-256
 host all,replication postgres all reject
-host all,replication all all scram-sha-256
-`
+` + network + " all,replication all all scram-sha-256\n"
+}
 
 // Settings are PostgreSQL's, by their names in lower case.
 type Settings map[string]string
@@ -120,6 +125,7 @@ func (s Server) settings(role Settings) (Settings, error) {
 		}
 	}
 	maps.Copy(all, owned)
+	maps.Copy(all, s.tlsSettings(all))
 	maps.Copy(all, role)
 	return all, nil
 }
@@ -133,7 +139,7 @@ func (s Server) WriteConfig(role Settings) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.WriteConf(accessFile, access), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
+	if err := errors.Join(s.WriteConf(accessFile, s.access()), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
 		return err
 	}
 	return s.WriteConf(configFile, all.String()+Settings{"include": commitsFile}.String())

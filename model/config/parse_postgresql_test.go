@@ -22,6 +22,7 @@ func TestRefusalsOfPostgreSQLServers(t *testing.T) {
 		{"pg", `settings = { work_mem = "1\nfsync = off" }`, "one line"},
 		{"pg", `settings = { a.b = 1, "A.b" = 2 }`, "twice"},
 		{"pg", `settings = { postgresqlCollations = "same" }`, `write "any"`},
+		{"pg", `settings = { postgresqltls = true }`, `write "require"`},
 		{"pg", `instances = 2`, "Write replicas"},
 		{"pg", `on_demand {}`, "on_demand"},
 		{"pg", `state { managed = false }`, "always managed"},

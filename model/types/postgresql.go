@@ -9,6 +9,12 @@ import (
 // PostgreSQLVersion is the major version of a PostgreSQLServer. The planner sets it, for the server and for its databases.
 var PostgreSQLVersion = Setting{"postgresqlVersion", ""}
 
+// PostgreSQLTLS, if it is RequireTLS, has a PostgreSQLServer refuse connections without TLS.
+var PostgreSQLTLS = Setting{"postgresqlTLS", ""}
+
+// RequireTLS is the only value of PostgreSQLTLS.
+const RequireTLS = "require"
+
 // OldestPostgreSQL is the first major version that a PostgreSQLServer may have.
 const OldestPostgreSQL = 13
 

@@ -29,7 +29,7 @@ var safeValues = map[string][]string{
 }
 
 // switches are the module's settings that have only one value.
-var switches = map[string]string{PostgreSQLCollations.name: AnyCollation}
+var switches = map[string]string{PostgreSQLCollations.name: AnyCollation, PostgreSQLTLS.name: RequireTLS}
 
 // PostgreSQLParameter returns the one spelling of a setting of a PostgreSQLServer. PostgreSQL ignores case.
 func PostgreSQLParameter(name string) string {

@@ -128,7 +128,7 @@ var table = map[string]Type{
 			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true},
 			{Name: LoginPassword, Optional: true}, {Name: ReadURL, Optional: true}},
 		login: server{"postgres", PostgreSQLDatabase, PostgreSQLPort}},
-	PostgreSQLServer: {Any: true, Stateful: true, StateDir: true, Live: true, Owner: true, Ports: 1, Settings: []Setting{PostgreSQLCollations, PostgreSQLPrograms},
+	PostgreSQLServer: {Any: true, Stateful: true, StateDir: true, Live: true, Owner: true, Ports: 1, Settings: []Setting{PostgreSQLCollations, PostgreSQLPrograms, PostgreSQLTLS},
 		Replicates: true, Archives: true, Carries: PostgreSQL, ReadPort: true, Major: PostgreSQLVersion},
 	MySQL: {Stateful: true, Migrates: true, Live: true,
 		Settings: []Setting{Adopt, MySQLDatabase, MySQLPassword, MySQLPort, MySQLPrograms, MySQLSocket, MySQLUsername, SQLRights},
