@@ -260,6 +260,20 @@ func TestReplicaIsReplacedOnlyForLastingTrouble(t *testing.T) {
 	c.has("n1: n2 n3")
 }
 
+func TestRebootingReplicaIsAwaited(t *testing.T) {
+	t.Parallel()
+	for model, atOnce := range map[string]string{"": "n1: n2", "strict = true": "n1: n2 n3"} {
+		c := newPGCluster(t, 3)
+		c.replicated(model)
+		c.Must(state.SwitchOff{ID: "id-n2", Epoch: c.S.Nodes.At("id-n2").Epoch})
+		c.has(atOnce)
+		_, memory, _ := reconcile.Decide(c.S, c.View(0), reconcile.Memory{}, modeltest.Epoch)
+		cmds, _, _ := reconcile.Decide(c.S, c.View(0), memory, modeltest.Epoch.Add(reconcile.RebootPatience))
+		c.Must(cmds...)
+		c.says(c.Replicas(), "n1: n2 n3")
+	}
+}
+
 func TestNodesThatCannotHaveAReplica(t *testing.T) {
 	t.Parallel()
 	const rules = "replicas = 1\n resources { memory = \"1GB\" }\n constraint {\n attribute = \"disks\"\n value = \"ssd\"\n}\n"

@@ -12,13 +12,17 @@ import (
 // ReplicaPatience is how long a replica must have had a Problem before another node gets one.
 const ReplicaPatience = 30 * time.Second
 
+// RebootPatience is how long a replica is awaited whose machine was shut down. It then needs only the WAL of that time.
+const RebootPatience = 3 * time.Minute
+
 // replicaNodes proposes the nodes of the replicas of a system's servers.
 func (d *decision) replicaNodes(sys state.System) {
 	for component, all := range d.s.Replication.Prefix(sys.Name + "/") {
-		failing := d.failingReplicas(component, all)
-		memo, print := "replicas "+component, d.replicasPrint(sys, component, failing)
+		failing, rebooting := d.failingReplicas(component, all), d.rebootingReplicas(component, all)
+		memo, print := "replicas "+component, d.replicasPrint(sys, component, failing)+fmt.Sprint(rebooting)
 		if d.old.Composed[memo] != print {
-			if nodes := plan.WantedReplicas(d.v.parser(), d.s, component, failing); !slices.Equal(nodes, all.Nodes()) {
+			s := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Fenced = false; return n }, rebooting...)
+			if nodes := plan.WantedReplicas(d.v.parser(), s, component, failing); !slices.Equal(nodes, all.Nodes()) {
 				d.cmds = append(d.cmds, state.SetReplicas{Component: component, Base: all.Revision, Nodes: nodes})
 				continue
 			}
@@ -29,22 +33,35 @@ func (d *decision) replicaNodes(sys state.System) {
 
 func (d *decision) failingReplicas(component string, all state.Replication) (nodes []string) {
 	for _, replica := range all.Replicas {
-		if replica.Problem == "" {
-			continue
-		}
-		key := "replica/" + component + "/" + replica.Node
-		first, seen := d.old.Seen[key]
-		if !seen {
-			first = d.now
-		}
-		d.next.Seen[key] = first
-		if at := first.Add(ReplicaPatience); d.now.Before(at) {
-			d.wakeAt(at)
-		} else {
+		if replica.Problem != "" && d.hasLasted("replica/"+component+"/"+replica.Node, ReplicaPatience) {
 			nodes = append(nodes, replica.Node)
 		}
 	}
 	return nodes
+}
+
+// rebootingReplicas returns the nodes whose replicas are not replaced yet. A strict server cannot wait: its commits would, too.
+func (d *decision) rebootingReplicas(component string, all state.Replication) (nodes []string) {
+	for _, id := range all.Nodes() {
+		if d.s.Nodes.At(id).Off && !d.s.PolicyOf(component).Strict && !d.hasLasted("reboot/"+component+"/"+id, RebootPatience) {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}
+
+// hasLasted reports whether every decision for so long has asked about a key.
+func (d *decision) hasLasted(key string, patience time.Duration) bool {
+	first, seen := d.old.Seen[key]
+	if !seen {
+		first = d.now
+	}
+	d.next.Seen[key] = first
+	at := first.Add(patience)
+	if d.now.Before(at) {
+		d.wakeAt(at)
+	}
+	return !d.now.Before(at)
 }
 
 // replicasPrint returns a fingerprint of the inputs of plan.WantedReplicas. Other systems and servers may free resources.
