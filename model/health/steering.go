@@ -69,7 +69,7 @@ func (e *examination) checkRecords(k serving.Kept) {
 		p.Message, p.Hint = fmt.Sprintf("%s gets no DNS records: none of its nodes has an IP address that may be published", k.Host), "isonomia addresses add --help"
 	case records.Fault.Reason != "":
 		p.Message, p.Since = fmt.Sprintf("the DNS records of %s cannot follow its nodes: %s", k.Host, records.Fault.Reason), records.Fault.Since
-	case len(foreign) == 0:
+	case len(foreign) == 0, k.FollowsKeptHost(e.s):
 		return
 	case len(own) == 0:
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host

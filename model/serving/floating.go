@@ -92,6 +92,13 @@ func AddressObstacle(s *state.State, node, ip string, kind state.ObstacleKind) (
 	return state.Obstacle{}, false
 }
 
+// isHeld reports whether a floating address leads to a node that has not reported it out of its reach.
+func isHeld(s *state.State, a state.Address) bool {
+	_, unable := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddress)
+	_, taken := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddressTaken)
+	return a.LeadsTo() != "" && !unable && !taken
+}
+
 // Claim is a node's part in a floating address.
 type Claim struct {
 	IP netip.Addr `json:"ip"`

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -60,7 +61,7 @@ const (
 func (k Kept) Candidates(s *state.State, live []string) map[string]string {
 	addresses := k.Eligible(s)
 	if len(k.Ingress.Floating) > 0 {
-		maps.DeleteFunc(addresses, func(ip, _ string) bool { return s.Addresses.At(ip).LeadsTo() == "" })
+		maps.DeleteFunc(addresses, func(ip, _ string) bool { return !isHeld(s, s.Addresses.At(ip)) })
 		return addresses
 	}
 	verdicts := map[string]Verdict{}
@@ -113,6 +114,14 @@ func (k Kept) Divide(s *state.State, live []string) (own map[string]string, fore
 		}
 	}
 	return own, foreign
+}
+
+// FollowsKeptHost reports whether the host is a CNAME for another host of its system whose records the cluster keeps, as www often is.
+func (k Kept) FollowsKeptHost(s *state.State) bool {
+	live := s.DNSRecords.At(k.Host).Live
+	return len(live) == 1 && IsAlias(live[0]) && slices.ContainsFunc(KeptHosts(s), func(other Kept) bool {
+		return other.System == k.System && other.Host == strings.TrimSuffix(live[0], ".")
+	})
 }
 
 // Change is one round of writes to a host's records. Delete comes first.

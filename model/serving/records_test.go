@@ -87,6 +87,7 @@ func TestCandidates(t *testing.T) {
 	usual := plainHTTP + fmt.Sprintf(byHook, "")
 	isWorker := edits("n3", func(n *state.Node) { n.Server = false })
 	isPublic := edits("n1", func(n *state.Node) { n.Host = "203.0.113.1" })
+	floatsOnN1 := sets(state.Address{IP: floats, Node: "id-n1", Floating: &state.Floating{}})
 	silent := func(c cluster) { c.Must(state.ReportEntrance{Node: "id-n2"}) }
 	for name, test := range map[string]struct {
 		ingress string
@@ -109,7 +110,9 @@ func TestCandidates(t *testing.T) {
 		"a name, and loopback":      {usual, all(edits("n1", func(n *state.Node) { n.Host = "n1.lan" }), edits("n2", func(n *state.Node) { n.Host = "127.0.0.1" })), "10.0.0.3"},
 		"the certificate is first":  {fmt.Sprintf(byHook, ""), all(), ""},
 		"the CA must visit":         {fmt.Sprintf(byHook, "challenge = false"), drains("n3"), "10.0.0.1 10.0.0.2"},
-		"a floating one":            {usual + asksForIt, sets(state.Address{IP: floats, Node: "id-n1", Floating: &state.Floating{}}), floats},
+		"a floating one":            {usual + asksForIt, floatsOnN1, floats},
+		"a stranger has it":         {usual + asksForIt, all(floatsOnN1, meets("n1", state.Obstacle{Kind: state.ObstacleAddressTaken, Host: floats})), ""},
+		"it is in no network":       {usual + asksForIt, all(floatsOnN1, meets("n1", state.Obstacle{Kind: state.ObstacleAddress, Host: floats})), ""},
 		"another system's floating": {usual + asksForIt, sets(state.Address{IP: floats, Node: "id-n1", Floating: &state.Floating{Systems: []string{"other"}}}), ""},
 	} {
 		c := published(t, test.ingress)
@@ -175,7 +178,7 @@ func TestTenure(t *testing.T) {
 		var published, remembered string
 		live, own := map[string]string{}, map[string]string{}
 		for i := range test.flapper {
-			now, candidates := modeltest.Epoch.Add(time.Duration(i)*step), map[string]string{flapper: "", steady: ""}
+			now, candidates := modeltest.Epoch.Add(time.Duration(i)*step), map[string]string{flapper: "id-n1", steady: "id-n2"}
 			maps.DeleteFunc(candidates, func(value, _ string) bool {
 				return map[string]string{flapper: test.flapper, steady: test.steady}[value][i] != 'x'
 			})
@@ -192,6 +195,39 @@ func TestTenure(t *testing.T) {
 		}
 		if published != test.published || remembered != test.remembered {
 			t.Errorf("%s: %s and %s, want %s and %s", name, published, remembered, test.published, test.remembered)
+		}
+	}
+}
+
+func TestFloatingAddressIsOnProbation(t *testing.T) {
+	t.Parallel()
+	var tenure serving.Tenure
+	working, candidates := []string{"10.0.0.1"}, map[string]string{floats: ""}
+	wanted, wake := tenure.Choose(candidates, working, modeltest.Epoch)
+	if len(wanted) > 0 || wake.IsZero() {
+		t.Fatalf("it replaces working records at once: %v, until %v", wanted, wake)
+	}
+	tenure.Choose(nil, working, wake.Add(-time.Second)) // its holder reports an obstacle
+	if wanted, wake = tenure.Choose(candidates, working, wake); len(wanted) > 0 {
+		t.Errorf("an obstacle has not begun the wait anew: %v", wanted)
+	}
+	if wanted, _ = tenure.Choose(candidates, working, wake); len(wanted) != 1 {
+		t.Errorf("after the wait: %v", wanted)
+	}
+	if wanted, _ = new(serving.Tenure).Choose(candidates, nil, modeltest.Epoch); len(wanted) != 1 {
+		t.Errorf("a host without records waits: %v", wanted)
+	}
+}
+
+func TestAliasOfAKeptHostIsNoProblem(t *testing.T) {
+	t.Parallel()
+	c := published(t, plainHTTP+fmt.Sprintf(byHook, ""))
+	k := serving.KeptHosts(c.S)[0]
+	k.Host = "www." + shop
+	for target, want := range map[string]bool{shop: true, "elsewhere.example.org": false} {
+		c.S.DNSRecords = c.S.DNSRecords.Set(k.Host, state.DNSRecords{Live: []string{target}})
+		if k.FollowsKeptHost(c.S) != want {
+			t.Errorf("a CNAME to %s: want %v", target, want)
 		}
 	}
 }

@@ -10,14 +10,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// maxPerFamily keeps an answer within one datagram.
-const maxPerFamily = 8
+const (
+	// maxPerFamily keeps an answer within one datagram.
+	maxPerFamily = 8
+	// probation lets the holder of a floating address report that it cannot have it.
+	probation = 3 * raiseAfter
+)
 
 // Tenure is what a leader remembers of the records of one host. A new leader lacks it, and only waits for the TTL anew.
 // The zero value is ready.
 type Tenure struct {
 	returns map[string]*comeback // of the addresses that were withdrawn lately
 	gone    map[string]time.Time // since when the provider has not listed a value
+	held    map[string]time.Time // since when a floating address has been a candidate
 }
 
 // comeback is the wait of an address that was withdrawn. It doubles each time, as that of an obstacle does.
@@ -40,6 +45,7 @@ func (t *Tenure) Withdrew(values []string, now time.Time) {
 // Choose returns the candidates that the records should have now, and when that may change. An address that was withdrawn returns
 // once it has been a candidate for a while, or at once if there is no other.
 func (t *Tenure) Choose(candidates map[string]string, live []string, now time.Time) (wanted map[string]string, wake time.Time) {
+	candidates, wake = t.proven(candidates, live, now)
 	wanted = maps.Clone(candidates)
 	for value, c := range t.returns {
 		if _, fit := candidates[value]; !fit {
@@ -56,6 +62,22 @@ func (t *Tenure) Choose(candidates map[string]string, live []string, now time.Ti
 		wanted = candidates
 	}
 	return few(wanted, live), wake
+}
+
+// proven leaves out the floating addresses that are on probation. A host without records has nothing to lose, and does not wait.
+func (t *Tenure) proven(candidates map[string]string, live []string, now time.Time) (proven map[string]string, wake time.Time) {
+	proven, held := maps.Clone(candidates), map[string]time.Time{}
+	for value, node := range candidates {
+		if floats := node == ""; !floats || len(live) == 0 || slices.Contains(live, value) {
+			continue
+		}
+		if held[value] = cmp.Or(t.held[value], now); now.Sub(held[value]) < probation {
+			delete(proven, value)
+			wake = Earlier(wake, held[value].Add(probation))
+		}
+	}
+	t.held = held
+	return proven, wake
 }
 
 // few keeps at most maxPerFamily addresses of each family, the published ones first.
