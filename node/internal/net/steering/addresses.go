@@ -1,6 +1,7 @@
 package steering
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type mover struct {
 	*Manager
 	followed routes // as they were when the holder was last seen up
 	tries    tries  // of the hook. Each leader runs it once: the last one may have died in the middle
+	begun    bool
 }
 
 func (v *mover) step(ctx context.Context, ip string) (wake time.Time) {
@@ -46,6 +48,11 @@ func (v *mover) step(ctx context.Context, ip string) (wake time.Time) {
 	if !s.Nodes.At(a.Node).Down {
 		v.followed = inputsOf(s).routes
 	}
+	if isRouted := a.HasHook() && a.Routed == a.Node && a.Fault.Reason == ""; isRouted && !v.begun {
+		// The holder may be the leader that has just died. A slow call for it would hold up the move.
+		v.tries.succeeded(hookGoal(a), time.Now().Add(firstCheck))
+	}
+	v.begun = true
 	var err error
 	switch next := serving.Holder(s, a); {
 	case !known:
@@ -82,9 +89,11 @@ func (v *mover) move(ctx context.Context, s *state.State, a state.Address, to st
 	return err
 }
 
+func hookGoal(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
+
 // route has the provider send the address's packets to its holder.
 func (v *mover) route(ctx context.Context, s *state.State, a state.Address) (wake time.Time, err error) {
-	goal := fmt.Sprint(a.Node, *a.Floating)
+	goal := hookGoal(a)
 	if !v.tries.due(goal) {
 		return v.tries.next, nil
 	}
@@ -101,7 +110,7 @@ func (v *mover) route(ctx context.Context, s *state.State, a state.Address) (wak
 		tried.succeeded(goal, time.Time{})
 	default:
 		if next.Fault = tried.failed(goal, a.Fault, err); next.Fault != a.Fault {
-			v.emitf(api.EventFloatingFailed, "", "the floating address %s cannot be moved: %s. The hook wrote: %s", a.IP, err, output)
+			v.emitf(api.EventFloatingFailed, "", "the floating address %s cannot be moved: %s. The hook wrote: %s", a.IP, err, cmp.Or(output, "nothing"))
 		}
 	}
 	if next != a {

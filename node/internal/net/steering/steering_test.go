@@ -274,6 +274,11 @@ func TestHookRoutesTheAddress(t *testing.T) {
 	if text, _ := os.ReadFile(calls); string(text) != floats+" n1\n"+floats+" n2\n" {
 		t.Errorf("calls: %q", text)
 	}
+
+	wake := (&mover{Manager: w.Manager}).step(t.Context(), floats) // a new leader's first: the holder may be the one who has just died
+	if text, _ := os.ReadFile(calls); strings.Count(string(text), "\n") != 2 || wake.IsZero() {
+		t.Errorf("a new leader must call the hook, but not at once: %q, and again at %v", text, wake)
+	}
 }
 
 func TestBadAddresses(t *testing.T) {
