@@ -39,6 +39,9 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 		if a.IP.Equal(ip.AsSlice()) {
 			p.present, p.permanent = isOurs(a), p.permanent || !isOurs(a)
 		}
+		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !isOurs(a) {
+			return p, errors.New("it is the broadcast address of its network")
+		}
 	}
 	index := loopbackIndex
 	switch {
@@ -52,10 +55,22 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 		}
 	}
 	p.ip = ip
-	if p.link, err = net.InterfaceByIndex(index); err == nil && !routed && len(p.link.HardwareAddr) != ethernetAddrBytes {
+	switch p.link, err = net.InterfaceByIndex(index); {
+	case err != nil || routed:
+	case len(p.link.HardwareAddr) != ethernetAddrBytes:
 		err = fmt.Errorf("its network is behind %s, which is no Ethernet", p.link.Name)
+	default:
+		err = p.checkLink()
 	}
 	return p, err
+}
+
+// checkLink fails while the interface is down, or has no carrier.
+func (p place) checkLink() error {
+	if now, err := net.InterfaceByIndex(p.link.Index); err == nil && p.link.Index != loopbackIndex && now.Flags&net.FlagRunning == 0 {
+		return fmt.Errorf("%s has no link", p.link.Name)
+	}
+	return nil
 }
 
 // isOurs recognises an address by the form that add gives it.
@@ -94,6 +109,9 @@ func (p place) entry() (netlink.Link, *netlink.Addr) {
 
 // add puts the address there, or renews it.
 func (p place) add() error {
+	if err := p.checkLink(); err != nil {
+		return err
+	}
 	if err := netlink.AddrReplace(p.entry()); err != nil {
 		return fmt.Errorf("it cannot be added to %s: %w", p.link.Name, err)
 	}
