@@ -33,7 +33,7 @@ func TestFromOutside_Long(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {
 			t.Parallel()
-			playRounds(t, hosts, seed, plans, func() bool { return false })
+			playRounds(startOutsideSite(t, hosts, fewVisitors), seed, plans, func() bool { return false })
 		})
 	}
 }
@@ -61,7 +61,7 @@ func TestSeedsFromOutside(t *testing.T) {
 			if len(plans) == 0 {
 				t.Skipf("%s matches only rounds for more hosts", outsideRoundsEnv)
 			}
-			playRounds(t, hosts, seed, plans, func() bool { return soak.Late(t) })
+			playRounds(startOutsideSite(t, hosts, manyVisitors), seed, plans, func() bool { return soak.Late(t) })
 		})
 	}
 }
@@ -112,16 +112,15 @@ func drawRounds(lists [][]roundPlan, seed uint64, count int) (plans []roundPlan)
 	return plans
 }
 
-func playRounds(t *testing.T, hosts int, seed uint64, plans []roundPlan, late func() bool) {
-	t.Logf("rounds: %v", plans)
-	s := startOutsideSite(t, hosts)
+func playRounds(s *outsideSite, seed uint64, plans []roundPlan, late func() bool) {
+	s.t.Logf("rounds: %v", plans)
 	for i, plan := range plans {
 		if i > 0 && late() {
-			t.Logf("the time is up after %d rounds", i)
+			s.t.Logf("the time is up after %d rounds", i)
 			return
 		}
 		random := rand.New(rand.NewPCG(seed, uint64(i+1)))
-		r := &outsideRound{outsideSite: s, roundPlan: plan, random: random, chosen: s.hosts[random.IntN(hosts)]}
+		r := &outsideRound{outsideSite: s, roundPlan: plan, random: random, chosen: s.hosts[random.IntN(len(s.hosts))]}
 		r.play()
 	}
 }

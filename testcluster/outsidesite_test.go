@@ -43,7 +43,7 @@ type appVersion struct{ release, token int }
 
 func (v appVersion) String() string { return fmt.Sprintf("%d/token%d", v.release, v.token) }
 
-func startOutsideSite(t *testing.T, hosts int) *outsideSite {
+func startOutsideSite(t *testing.T, hosts int, most crowd) *outsideSite {
 	const python = "/usr/lib/python3/dist-packages/"
 	needs(t, "/usr/bin/gunicorn", python+"django", python+"psycopg2", postgresPrograms, "/usr/*bin/runc", "/bin/busybox")
 	options := []Option{WithoutInvariants()} // they look from inside
@@ -60,7 +60,7 @@ func startOutsideSite(t *testing.T, hosts int) *outsideSite {
 	s.visitors = &browsers{outsideRecorder: r, c: c, ca: s.ca}
 	s.pointDNSAt(s.hosts)
 	s.publish()
-	s.open()
+	s.open(most)
 	return s
 }
 
@@ -108,14 +108,14 @@ func (s *outsideSite) publish() {
 }
 
 // open lets the visitors in, until the test ends.
-func (s *outsideSite) open() {
+func (s *outsideSite) open(most crowd) {
 	var outside sync.WaitGroup
 	s.t.Cleanup(outside.Wait)
 	for _, watch := range []func(context.Context){s.owner.keepLooking, s.pager.keepListening} {
 		outside.Go(func() { watch(s.t.Context()) })
 	}
 	for _, app := range webApps {
-		outside.Go(func() { s.visitors.keepVisiting(s.t.Context(), app) })
+		outside.Go(func() { s.visitors.keepVisiting(s.t.Context(), app, most) })
 	}
 	s.demand(healDemand{why: "its first deploy"})
 }

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
-	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 const (
@@ -30,8 +29,12 @@ const (
 )
 
 // crowd is how many visitors of an application may wait at once. Without a limit, a server on a busy machine falls behind for good.
-// The soak has enough of them to rush a service that comes back.
-func crowd() int { return soak.Pick(6, 6, 60) }
+type crowd int
+
+const (
+	fewVisitors  crowd = 6
+	manyVisitors crowd = 60 // enough to rush a service that comes back
+)
 
 // browsers are on the bridge, outside all partitions. Each request resolves its host, and has a connection of its own.
 type browsers struct {
@@ -135,10 +138,10 @@ func (b *browsers) ask(ctx context.Context, app webApp, addresses []netip.Addr, 
 func uploadOf(name string) string { return strings.Repeat(name+"\n", 500) }
 
 // keepVisiting sends visitors to an application until ctx ends.
-func (b *browsers) keepVisiting(ctx context.Context, app webApp) {
+func (b *browsers) keepVisiting(ctx context.Context, app webApp, most crowd) {
 	var visitors sync.WaitGroup
 	defer visitors.Wait()
-	number, waiting := 0, make(chan struct{}, crowd())
+	number, waiting := 0, make(chan struct{}, most)
 	repeatEvery(ctx, visitorPause, func() {
 		select {
 		case waiting <- struct{}{}:

@@ -234,9 +234,9 @@ func TestAliasOfAKeptHostIsNoProblem(t *testing.T) {
 
 func TestManyNodesGetFewRecords(t *testing.T) {
 	t.Parallel()
-	candidates := map[string]string{"2001:db8::1": ""}
+	candidates := map[string]string{"2001:db8::1": "id-n1"}
 	for i := range 100 {
-		candidates[fmt.Sprint("10.0.1.", i)] = ""
+		candidates[fmt.Sprint("10.0.1.", i)] = fmt.Sprint("id-n", i)
 	}
 	wanted, _ := new(serving.Tenure).Choose(candidates, []string{"10.0.1.99"}, modeltest.Epoch)
 	if _, stays := wanted["10.0.1.99"]; len(wanted) != 9 || !stays {
