@@ -58,7 +58,7 @@ const ways = ({ floating = [], records = [] }) =>
   [
     ...floating.map(({ address, node }) => `The floating address ${address} is on ${node ?? "no node"}.`),
     ...records.map(
-      (kept) => `DNS (${kept.provider}): ${kept.host} leads to ${kept.records.map(recordText).join(", ") || "nothing yet"}.`,
+      (kept) => `DNS (${kept.provider}): ${kept.host} leads to ${kept.records?.map(recordText).join(", ") || "nothing yet"}.`,
     ),
   ].map((line) => html`<div class="row wrap">${muted(line)}</div>`);
 
