@@ -63,7 +63,7 @@ func (v *mover) step(ctx context.Context, ip string) (wake time.Time) {
 	case next != a.Node:
 		err = v.move(ctx, s, a, next)
 	case a.HasHook() && a.Node != "":
-		wake, err = v.route(ctx, s, a)
+		wake, err = v.route(ctx, a)
 	}
 	if err != nil {
 		v.cfg.Log.Debug("a step for a floating address is repeated", "address", ip, "err", err)
@@ -92,12 +92,13 @@ func (v *mover) move(ctx context.Context, s *state.State, a state.Address, to st
 func hookGoal(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
 
 // route has the provider send the address's packets to its holder.
-func (v *mover) route(ctx context.Context, s *state.State, a state.Address) (wake time.Time, err error) {
+func (v *mover) route(ctx context.Context, a state.Address) (wake time.Time, err error) {
 	goal := hookGoal(a)
 	if !v.tries.due(goal) {
 		return v.tries.next, nil
 	}
-	if s, err = v.cfg.Read(ctx); err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // nothing changes without a quorum
+	s, err := v.cfg.Read(ctx)
+	if err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // nothing changes without a quorum
 		return time.Time{}, err
 	}
 	next, tried := a, v.tries
