@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
+
+// trackedFile is a zip.File, by its path in the repository.
+type trackedFile string
+
+func (f trackedFile) Path() string                 { return string(f) }
+func (f trackedFile) Lstat() (os.FileInfo, error)  { return os.Lstat(filepath.Join(present, f.Path())) }
+func (f trackedFile) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(present, f.Path())) }
 
 // TestModuleCanBeInstalled checks what go install demands beyond go build.
 func TestModuleCanBeInstalled(t *testing.T) {
@@ -28,17 +36,20 @@ func TestModuleCanBeInstalled(t *testing.T) {
 	if len(file.Exclude)+len(file.Replace) > 0 {
 		t.Error("go install refuses a go.mod with exclude or replace")
 	}
-	files, err := zip.CheckDir(present)
+	var tracked []zip.File // go install gets no tools or builds that lie beside them
+	for name := range strings.FieldsSeq(run(t, present, nil, "git", "ls-files")) {
+		tracked = append(tracked, trackedFile(name))
+	}
+	files, err := zip.CheckFiles(tracked)
 	if err != nil {
 		t.Errorf("the files cannot be a module: %v", err)
 	}
-	tracked := strings.Fields(run(t, present, nil, "git", "ls-files"))
 	embedded := run(t, present, nil, "go", "list", "-find", "-f", "{{range .EmbedFiles}}{{$.ImportPath}}/{{.}} {{end}}", "./...")
 	if !strings.Contains(embedded, "index.html") {
 		t.Errorf("the dashboard is not among the embedded files: %s", embedded)
 	}
 	for name := range strings.FieldsSeq(strings.ReplaceAll(embedded, module+"/", "")) {
-		if !slices.Contains(tracked, name) || !slices.Contains(files.Valid, filepath.Join(present, name)) {
+		if !slices.Contains(files.Valid, name) {
 			t.Errorf("%s is embedded, but go install would not get it", name)
 		}
 	}
