@@ -165,7 +165,7 @@ func (t *Trust) ReadableBy(node string) Readable {
 			if version, _ := s.Secrets.At(key).Version(number); version.Readers[node] == nil {
 				continue
 			}
-			if secrets[key] = true; r.Replicates { // the only trace of a former replica
+			if secrets[key] = true; r.Replicates { // a replica of an earlier release left no other trace
 				had(r.CustodyKey())
 			}
 		}

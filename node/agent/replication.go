@@ -28,6 +28,10 @@ func (a *Agent) newReplication() *replication.Manager {
 				a.cfg.Routes.Await(ctx, s)
 			}
 		},
+		Entrust: func(ctx context.Context, component string) error {
+			_, err := a.cfg.States.Key(ctx, component)
+			return err
+		},
 		BeforeSwitchover: a.archiveBeforeSwitchover,
 	})
 }

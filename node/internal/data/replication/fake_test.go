@@ -77,6 +77,7 @@ func (s *site) newFake(node string, role engine.Role) *fake {
 		Instance: func(context.Context, *state.State, state.Instance) (activate.Instance, error) {
 			return activate.Instance{}, nil
 		},
+		Entrust: func(context.Context, string) error { return f.do("entrust") },
 		KeepStray: func(_ context.Context, _ state.InstanceSpec, dispensable bool) error {
 			if dispensable {
 				return f.do("save")

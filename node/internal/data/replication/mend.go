@@ -100,6 +100,9 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby engine.Se
 		if err := r.checkRoom(ctx, standby); err != nil {
 			return err
 		}
+		if err := r.cfg.Entrust(ctx, r.component); err != nil {
+			return transient{err}
+		}
 	}
 	if err := r.withdraw(ctx, s); err != nil {
 		return err

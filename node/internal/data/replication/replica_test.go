@@ -12,7 +12,7 @@ import (
 
 func TestRemedyEndsAtItsFirstFailure(t *testing.T) {
 	t.Parallel()
-	const room, withdraw = "ask-size stop drop-copy ", "stop mark-async release "
+	const room, withdraw = "ask-size stop drop-copy entrust ", "stop mark-async release "
 	for name, c := range map[string]struct {
 		role    engine.Role
 		remedy  engine.Remedy
@@ -61,7 +61,7 @@ func TestDataAreNotReplacedInDoubt(t *testing.T) {
 			s.n1.stale, s.n2.stale = s.S, s.S
 			s.Fenced("n1")
 			s.Promote("n2")
-		}, "ask-offer accept ask-size stop drop-copy stop mark-async"},
+		}, "ask-offer accept ask-size stop drop-copy entrust stop mark-async"},
 	} {
 		s := newSite(t)
 		s.n2.diagnosis.Remedy = engine.Clone

@@ -54,6 +54,8 @@ type Config struct {
 	AwaitRoutes func(context.Context, *state.State)
 	// KeepStray saves stopped data that have no custody as a stray snapshot. dispensable says that they have no acknowledged commit of their own.
 	KeepStray func(_ context.Context, _ state.InstanceSpec, dispensable bool) error
+	// Entrust gets the key of a component's snapshots. State keeps its readers, and so knows every node that has had the data.
+	Entrust func(_ context.Context, component string) error
 	// BeforeSwitchover is called on the primary's node while it still serves.
 	BeforeSwitchover func(context.Context, state.Instance)
 }
