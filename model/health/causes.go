@@ -81,6 +81,8 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(topic{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
 	case CertificateMissing, CertificateFailing:
 		return q.findSubject(p.System, p.Subject, DNSRecordWrong, DNSUpdateFailing)
+	case DNSUpdateFailing:
+		return q.sameRefusal(p)
 	case DNSRecordWrong:
 		return q.findSubject(p.System, p.Subject, DNSUpdateFailing, DNSRecordsForeign)
 	case CertificateExpired, CertificateExpiring:
@@ -114,6 +116,17 @@ func (q inquiry) findSubject(system, subject string, codes ...Code) *Problem {
 			if p.Subject == subject {
 				return p
 			}
+		}
+	}
+	return nil
+}
+
+// sameRefusal returns the problem of the first host that a provider fails in the same words. A wrong key is one fault.
+func (q inquiry) sameRefusal(p Problem) *Problem {
+	reason := q.s.DNSRecords.At(p.Subject).Fault.Reason
+	for _, other := range q.about[topic{code: DNSUpdateFailing, system: p.System}] {
+		if reason != "" && q.s.DNSRecords.At(other.Subject).Fault.Reason == reason {
+			return other
 		}
 	}
 	return nil

@@ -14,6 +14,11 @@ import (
 // if a quorum remains, after serving.Steered. p is what would become of the system's instances.
 func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
+		for _, ip := range in.Floating {
+			if from, to := s.Addresses.At(ip).Node, then.Addresses.At(ip).Node; from != to && from != "" && to != "" {
+				warnings = append(warnings, fmt.Sprintf("the floating address %s of %s would move from %s to %s, which ends its open connections", ip, in.Name(), s.NodeName(from), s.NodeName(to)))
+			}
+		}
 		for _, host := range in.Hosts {
 			for _, w := range []string{forecastPaths(s, then, p, in, host), forecastEntrances(s, then, p.System, in, host)} {
 				if w != "" {

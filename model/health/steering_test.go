@@ -84,6 +84,19 @@ func TestSteeringProblems(t *testing.T) {
 	}
 }
 
+func TestOneRefusalIsOneCause(t *testing.T) {
+	t.Parallel()
+	const second = "www." + publishedHost
+	for reason, want := range map[string]string{"the key is wrong": "dns_update_failing dns_update_failing<dns_update_failing", "no zone": "dns_update_failing dns_update_failing"} {
+		s := newScene(t, publishedOnN1("", keptRecords)+fmt.Sprintf("ingress %q {\n service = \"web\"\n tls = \"off\"\n%s}\n", second, keptRecords))
+		s.lists(state.ProviderFault{Reason: "the key is wrong"})
+		s.Must(state.RecordDNS{Host: second, Records: state.DNSRecords{Fault: state.ProviderFault{Reason: reason}}})
+		if got := chains(s.problems()); got != want {
+			t.Errorf("when the second says %q: %s, want %s", reason, got, want)
+		}
+	}
+}
+
 func TestForecastFollowsSteering(t *testing.T) {
 	t.Parallel()
 	const down, drain, quorum, noQuorum = false, true, true, false
@@ -95,9 +108,9 @@ func TestForecastFollowsSteering(t *testing.T) {
 		{keptRecords, down, quorum, "the DNS records of shop.test would leave n3; some visitors would try there first for up to 1m"},
 		{keptRecords, down, noQuorum, "some visitors of shop.test would get no answer"},
 		{keptRecords, drain, quorum, ""},
-		{floatingOne, down, quorum, ""},
+		{floatingOne, down, quorum, "the floating address 10.0.0.50 of shop.test would move from n3 to n1"},
 		{floatingOne, down, noQuorum, "visitors would lose shop.test"},
-		{floatingOne, drain, quorum, ""},
+		{floatingOne, drain, quorum, "the floating address 10.0.0.50 of shop.test would move from n3 to n1"},
 	} {
 		s := steered(t, test.ingress)
 		then := plan.WithNodes(s.S, func(n state.Node) state.Node { n.Down, n.Draining = !test.drained, test.drained; return n }, "id-n3")
