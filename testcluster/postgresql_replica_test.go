@@ -1,8 +1,12 @@
 package testcluster
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -86,4 +90,37 @@ func TestFailoverAfterARestore_Long(t *testing.T) {
 	primary.Revive()
 	awaitReplica(t, c, replica)
 	awaitReads(t, replica, 1003)
+}
+
+// TestFailoverDuringARestore_Long cuts the primary's power once a restore has stopped the database, whose dump it alone had. The
+// restore must go on in the promoted replica.
+//
+//soak:failovers
+func TestFailoverDuringARestore_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	c := real(t, 3)
+	primary, replica := c.Node(1), c.Node(2)
+	c.AwaitVoters(3)
+	deployed(t, cli(t, primary, "drain", c.Node(0).Name, "--yes"))
+	deployed(t, primary.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate { take_over = \"1s\" }")+carriedClient+
+		fmt.Sprintf("distribution {\n  pin = { postgres = [%q], client = [%q] }\n}\n", primary.Name, replica.Name))))
+	awaitReplica(t, c, replica)
+	_, err := clientSQL(t, replica, "CREATE TABLE slow_to_load (n int CHECK (pg_sleep(n)::text = '')); INSERT INTO slow_to_load VALUES (2)")
+	succeeded(t, err)
+	deployed(t, cli(t, primary, "snapshot", "db"))
+	addItem(t, replica, 1000)
+	var restore sync.WaitGroup
+	defer restore.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	restore.Go(func() { replica.CLI(ctx, "restore", "db", "--yes") })
+	Await(t, "the load", smokeTimeout, func() error {
+		s, err := replica.Status()
+		if !slices.ContainsFunc(s.Instances, func(r Instance) bool { return r.Service == "db" && r.Phase == "restoring" }) {
+			return errors.Join(err, errors.New("it has not begun"))
+		}
+		return nil
+	})
+	primary.PowerOff()
+	addItem(t, replica, 1000)
 }

@@ -22,6 +22,9 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	s, component := t.s, snap.CustodyKey()
 	copies := s.Policy(snap.System, snap.Service).Copies
+	if s.Custody.At(component).Restores(snap) && IsReplicated(s, component) {
+		copies = max(copies, 2)
+	}
 	var wanted []string
 	zones := map[string]bool{}
 	take := func(id string) {
@@ -64,6 +67,12 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 		}
 	}
 	return wanted
+}
+
+// IsReplicated reports whether a component is a server with replicas, or is in one. A restore of such data must be able to go on
+// after a failover, so its source needs a second holder.
+func IsReplicated(s *state.State, component string) bool {
+	return len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
 }
 
 // Hosts reports whether a node has the state of a component, or is to have it.

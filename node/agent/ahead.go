@@ -14,7 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
@@ -72,7 +74,26 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 		return fmt.Errorf("there is no room on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
 	}
 	a.cfg.States.LayOut(ctx, a.instances.stage(r), snap)
-	return nil
+	if plan.IsReplicated(s, r.CustodyKey()) {
+		a.awaitSecondHolder(ctx, r, snap.Key())
+	}
+	return ctx.Err()
+}
+
+// awaitSecondHolder waits for another node to have the source of a restore, if one is to get it. Without that copy, the death of
+// this node would leave neither the old data nor the new ones.
+func (a *Agent) awaitSecondHolder(ctx context.Context, r state.InstanceSpec, source string) {
+	const silently, every = 2 * keepEvery, 50 * time.Millisecond
+	isSafe := func() bool {
+		s := a.cfg.Replica.State()
+		snap, kept := s.Snapshots.Get(source)
+		isOther := func(id string) bool { return id != a.cfg.Node }
+		return !kept || state.HeldByOther(s, snap, a.cfg.Node) || !slices.ContainsFunc(plan.TrustIn(parsed.Model, s).WantedHolders(snap), isOther)
+	}
+	if !wait.Retry(ctx, silently, every, isSafe) && ctx.Err() == nil {
+		a.cfg.emit(api.EventReplica, r, "its restore waits up to %v for another node to get the snapshot", warmPatience)
+		wait.Retry(ctx, warmPatience, 10*every, isSafe)
+	}
 }
 
 // saveOneAhead saves the state of r, which is on the node at. own says that r is the instance being prepared. If that instance moves,
