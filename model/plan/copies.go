@@ -22,7 +22,7 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	s, component := t.s, snap.CustodyKey()
 	copies := s.Policy(snap.System, snap.Service).Copies
-	if s.Custody.At(component).Restores(snap) && IsReplicated(s, component) {
+	if s.Custody.At(component).Restores(snap) && NeedsSecondHolder(s, component) {
 		copies = max(copies, 2)
 	}
 	var wanted []string
@@ -69,10 +69,13 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	return wanted
 }
 
-// IsReplicated reports whether a component is a server with replicas, or is in one. A restore of such data must be able to go on
-// after a failover, so its source needs a second holder.
-func IsReplicated(s *state.State, component string) bool {
-	return len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
+// secondHolderVersion is the version of State from which every node fetches what NeedsSecondHolder asks for.
+const secondHolderVersion = 12
+
+// NeedsSecondHolder reports whether the source of a component's restore must be on two nodes. That is so for a server with replicas
+// and for its databases, because the restore has to go on after a failover.
+func NeedsSecondHolder(s *state.State, component string) bool {
+	return s.Version >= secondHolderVersion && len(s.Replication.At(cmp.Or(s.Custody.At(component).Carrier, component)).Replicas) > 0
 }
 
 // Hosts reports whether a node has the state of a component, or is to have it.

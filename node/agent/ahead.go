@@ -74,7 +74,7 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 		return fmt.Errorf("there is no room on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
 	}
 	a.cfg.States.LayOut(ctx, a.instances.stage(r), snap)
-	if plan.IsReplicated(s, r.CustodyKey()) {
+	if plan.NeedsSecondHolder(s, r.CustodyKey()) {
 		a.awaitSecondHolder(ctx, r, snap.Key())
 	}
 	return ctx.Err()
