@@ -352,14 +352,7 @@ func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 		if r.Obsolete || r.Halted != "" || n.Sick == "" || n.Down {
 			continue
 		}
-		seen := fmt.Sprintf("unprepared/%d/%s", sys.Generation, r.Key)
-		first, known := d.old.Seen[seen]
-		if !known {
-			first = d.now
-		}
-		d.next.Seen[seen] = first
-		if at := first.Add(SickPatience); d.now.Before(at) {
-			d.wakeAt(at)
+		if !d.hasLasted(fmt.Sprintf("unprepared/%d/%s", sys.Generation, r.Key), SickPatience) {
 			continue
 		}
 		d.rollback(in, state.RolledBack, fmt.Sprintf("%s on %s: it was not prepared: %s", r.Service, n.Name, n.Sick), state.Fault{Service: r.Service, Node: n.Name})
@@ -389,13 +382,7 @@ func (d *decision) failure(sys state.System, in state.Intent, failed []state.Ins
 
 // retry plans failed instances again, with backoff, and marks the intent as stuck meanwhile.
 func (d *decision) retry(sys state.System, in state.Intent, failed []state.Instance, why string) {
-	key := fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)
-	first, seen := d.old.Seen[key]
-	if !seen {
-		first = d.now
-	}
-	d.next.Seen[key] = first
-	at := first.Add(Backoff(in.Retries + 1))
+	at := d.firstSeen(fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)).Add(Backoff(in.Retries + 1))
 	if in.Outcome != state.Stuck || in.Reason != why || d.s.Version >= 3 && !in.Next.Equal(at) {
 		stuck := state.Finish{System: sys.Name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Stuck, Reason: why}
 		if d.s.Version >= 3 {

@@ -28,17 +28,7 @@ func (d *decision) fence(n state.Node) []state.Command {
 
 // fencedFor reports whether this leader has seen a node fenced for that long; if not, it sets the wake-up.
 func (d *decision) fencedFor(n state.Node, wait time.Duration) bool {
-	seen := fmt.Sprintf("fenced/%s/%d", n.ID, n.Epoch)
-	first, known := d.old.Seen[seen]
-	if !known {
-		first = d.now
-	}
-	d.next.Seen[seen] = first
-	if at := first.Add(wait); d.now.Before(at) {
-		d.wakeAt(at)
-		return false
-	}
-	return true
+	return d.hasLasted(fmt.Sprintf("fenced/%s/%d", n.ID, n.Epoch), wait)
 }
 
 // expireLeases ends the leases whose holders have been fenced for their term.

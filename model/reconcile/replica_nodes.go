@@ -50,20 +50,6 @@ func (d *decision) rebootingReplicas(component string, all state.Replication) (n
 	return nodes
 }
 
-// hasLasted reports whether every decision for so long has asked about a key.
-func (d *decision) hasLasted(key string, patience time.Duration) bool {
-	first, seen := d.old.Seen[key]
-	if !seen {
-		first = d.now
-	}
-	d.next.Seen[key] = first
-	at := first.Add(patience)
-	if d.now.Before(at) {
-		d.wakeAt(at)
-	}
-	return !d.now.Before(at)
-}
-
 // replicasPrint returns a fingerprint of the inputs of plan.WantedReplicas. Other systems and servers may free resources.
 func (d *decision) replicasPrint(sys state.System, component string, failing []string) string {
 	_, service, _ := state.SplitCustodyKey(component)
