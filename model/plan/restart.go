@@ -61,7 +61,8 @@ func (c *composer) restarted(r state.InstanceSpec) uint64 {
 
 // RestartAfter returns how long r's health check must keep failing before r is restarted. ever is false if r is never restarted.
 func RestartAfter(r state.InstanceSpec) (after time.Duration, ever bool) {
-	if r.Spec.Launch.Supervision.Restart == state.RestartNo {
+	// A server is only reported: a restart would wait for its databases, which cannot be prepared while it hangs.
+	if r.Spec.Launch.Supervision.Restart == state.RestartNo || r.Replicates {
 		return types.RestartAfter, false
 	}
 	if h := r.Spec.Health; h != nil {

@@ -119,8 +119,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 				err = errors.New(i.withoutSecrets(s, r.InstanceSpec, err.Error()))
 			}
 			i.setHealth(r.Key, err, began)
-			// A server is only reported: a restart would wait for its databases, which cannot be prepared while it hangs.
-			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && !r.Replicates && i.own.doubt(r.Key) {
+			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {
 				c.probes.Go(func() { i.askPatiently(ctx, check, in, after) })
 			}
 		})
@@ -277,7 +276,7 @@ func (o *own) unwell(s *state.State) map[string]reconcile.Unwell {
 // restartAt returns when an instance is restarted if it stays ill; zero: never. o.mu is held.
 func (o *own) restartAt(r state.Instance, now illness) time.Time {
 	after, ever := plan.RestartAfter(r.InstanceSpec)
-	if !ever || r.Obsolete || r.Replicates {
+	if !ever || r.Obsolete {
 		return time.Time{}
 	}
 	return latest(now.since.Add(after), o.revived[revivalKey(r.InstanceSpec)].notBefore)
