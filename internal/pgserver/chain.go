@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -52,11 +53,28 @@ func (l Layout) Activity(ctx context.Context) (string, error) {
 
 // Cut ends the primary's present segment, and waits until it is in the spool.
 func (l Layout) Cut(ctx context.Context) (engine.Cut, error) {
-	c, end, err := l.switchWAL(ctx)
+	c, end, err := l.cutBy(ctx, switchWAL)
 	if err != nil {
 		return c, fmt.Errorf("switch the WAL: %w", err)
 	}
 	return c, l.awaitArchiver(ctx, end, func() bool { return l.hasSpooled(c.Lineage, end) })
+}
+
+// cutBy begins a cut, and has finish complete it in a session.
+func (l Layout) cutBy(ctx context.Context, finish func(context.Context, *pglocal.Conn, *engine.Cut) (segment, error)) (c engine.Cut, g segment, err error) {
+	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
+	defer cancel()
+	conn, err := l.Connect(ctx)
+	if err != nil {
+		return c, g, err
+	}
+	defer conn.Close()
+	if c.Lineage, err = l.Lineage(); err != nil {
+		return c, g, err
+	}
+	c.At = time.Now().UTC().Truncate(time.Microsecond)
+	g, err = finish(ctx, conn, &c)
+	return c, g, err
 }
 
 func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) error {
@@ -72,23 +90,12 @@ func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) 
 }
 
 // switchWAL first commits an empty transaction. A recovery knows that it has reached a time only by a later commit.
-func (l Layout) switchWAL(ctx context.Context) (c engine.Cut, end segment, err error) {
-	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
-	defer cancel()
-	conn, err := l.Connect(ctx)
-	if err != nil {
-		return c, end, err
-	}
-	defer conn.Close()
-	if c.Lineage, err = l.Lineage(); err != nil {
-		return c, end, err
-	}
-	c.At = time.Now().UTC().Truncate(time.Microsecond)
+func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end segment, err error) {
 	if err := conn.Exec(ctx, "SELECT txid_current()"); err != nil {
-		return c, end, err
+		return end, err
 	}
 	if c.Activity, err = conn.Value(ctx, askActivity); err != nil {
-		return c, end, err
+		return end, err
 	}
 	// Versions differ on the file of a position between two segments, so only the timeline is taken from its name.
 	text, err := conn.Value(ctx, "SELECT left(pg_walfile_name(l), 8) || ' ' || div(l - '0/1', $1) FROM pg_switch_wal() l", segmentSize)
@@ -96,7 +103,7 @@ func (l Layout) switchWAL(ctx context.Context) (c engine.Cut, end segment, err e
 		_, err = fmt.Sscanf(text, "%X %d", &end.timeline, &end.number)
 	}
 	c.Segment = end.String()
-	return c, end, err
+	return end, err
 }
 
 // BaseBackup writes a tar archive of the running primary. It needs the WAL from a Cut before it to one after it.

@@ -8,9 +8,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
 // The tail of a chain is the beginning of the segment after the one that endFile names. A later cut replaces it.
@@ -22,7 +22,7 @@ const (
 
 // CutWithin implements engine.ChainSource.
 func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
-	c, present, err := l.markWAL(ctx)
+	c, present, err := l.cutBy(ctx, markWAL)
 	if err != nil {
 		return c, fmt.Errorf("mark the WAL: %w", err)
 	}
@@ -43,31 +43,20 @@ func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
 }
 
 // markWAL commits a transaction, as switchWAL does. It has a record, or else the commit would not wait for the disk.
-func (l Layout) markWAL(ctx context.Context) (c engine.Cut, present segment, err error) {
-	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
-	defer cancel()
-	conn, err := l.Connect(ctx)
-	if err != nil {
-		return c, present, err
-	}
-	defer conn.Close()
-	if c.Lineage, err = l.Lineage(); err != nil {
-		return c, present, err
-	}
-	c.At = time.Now().UTC().Truncate(time.Microsecond)
+func markWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (present segment, err error) {
 	mark, err := conn.Value(ctx, "SELECT pg_logical_emit_message(true, 'isonomia', '')")
 	if err != nil {
-		return c, present, err
+		return present, err
 	}
 	// What is visible is flushed, unless its session has lowered synchronous_commit.
 	rows, err := conn.Query(ctx, askActivity+", l, left(pg_walfile_name(l), 8) FROM pg_current_wal_flush_lsn() l")
 	if err != nil {
-		return c, present, err
+		return present, err
 	}
 	c.Activity, c.Mark, c.Tail = rows[0][0], parsePosition(mark), parsePosition(rows[0][1])
 	present.number = uint64(c.Tail) / segmentSize
 	_, err = fmt.Sscanf(rows[0][2], "%X", &present.timeline)
-	return c, present, err
+	return present, err
 }
 
 // readTail returns the file and the content of a cut's tail, which follows the segment whole. Flushed WAL never changes.
