@@ -93,15 +93,11 @@ func (s server) dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	var answer [1]byte
-	if _, err = io.WriteString(conn, pglocal.TLSRequest); err == nil {
-		_, err = io.ReadFull(conn, answer[:])
-	}
+	offered, err := pglocal.AskTLS(ctx, conn)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if answer[0] == 'S' {
+	if offered {
 		return tls.Client(conn, &tls.Config{InsecureSkipVerify: true}), nil //nolint:gosec // as sslmode=prefer
 	}
 	return conn, nil

@@ -6,8 +6,16 @@ import (
 	"io"
 )
 
-// TLSRequest is the message with which a client asks whether the server has TLS. The answer is one byte.
-const TLSRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
+// AskTLS asks the server on a new connection whether it has TLS. It closes the connection if ctx ends first.
+func AskTLS(ctx context.Context, conn io.ReadWriteCloser) (offered bool, err error) {
+	const request, yes = "\x00\x00\x00\x08\x04\xd2\x16\x2f", 'S'
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	var answer [1]byte
+	if _, err = io.WriteString(conn, request); err == nil {
+		_, err = io.ReadFull(conn, answer[:])
+	}
+	return answer[0] == yes, err
+}
 
 // Greet returns nil if the server whose socket is in dir takes a connection and answers. That needs no slot, no lock and no data.
 func Greet(ctx context.Context, dir string) error {
@@ -16,11 +24,7 @@ func Greet(ctx context.Context, dir string) error {
 		return err
 	}
 	defer socket.Close()
-	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
-	if _, err = io.WriteString(socket, TLSRequest); err == nil {
-		_, err = socket.Read(make([]byte, 1))
-	}
-	if err != nil {
+	if _, err := AskTLS(ctx, socket); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil
