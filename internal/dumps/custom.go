@@ -55,13 +55,12 @@ func (r *customReader) fail(err error) {
 	r.err = cmp.Or(r.err, err)
 }
 
-func (r *customReader) byte() (b byte) {
-	if r.err == nil {
-		b, r.err = r.in.ReadByte()
+func (r *customReader) byte() byte {
+	if r.err != nil {
+		return 0
 	}
-	if r.err == io.EOF {
-		r.err = io.ErrUnexpectedEOF
-	}
+	b, err := r.in.ReadByte()
+	r.fail(err)
 	return b
 }
 
