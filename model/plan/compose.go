@@ -374,6 +374,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	c.checkReach(s, node)
 	c.checkOnDemand(s, r)
 	checkRights(c, s, r)
+	checkLocale(c, s, r)
 	checkSockets(c, s, r.Spec)
 	if r.Key == "" {
 		r.Key = c.key(r)

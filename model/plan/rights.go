@@ -37,7 +37,6 @@ func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
 		return
 	}
 	checkSQLRights(c, s, r)
-	checkLocale(c, s, r)
 	if why := c.in.deniedRights(s, rights.Of(r.Spec), r.Node); why != "" {
 		c.fail(s.Range, fmt.Sprintf("the settings of service %q ask too much of node %s: it %s", s.Name, c.in.State.NodeName(r.Node), why),
 			"Change the settings, start that agent with the flag, or pin the service to nodes that have it.")
