@@ -194,7 +194,9 @@ func TestFloatingAddresses_Long(t *testing.T) {
 	c := real(t, 3, WithoutInvariants())
 	c.AwaitVoters(3)
 	home, both := c.Node(2), []string{floating4, floating6}
-	s := steeredSite{t: t, c: c, runsOn: []string{home.Name}, ingress: fmt.Sprintf("tls = \"off\"\nfloating_addresses = [%q, %q]", floating4, floating6)}
+	// An address goes to the node that is first to serve. With one candidate at a time, both take the same way.
+	floating := fmt.Sprintf("tls = \"off\"\nfloating_addresses = [%q, %q]\n", floating4, floating6)
+	s := steeredSite{t: t, c: c, runsOn: []string{home.Name}, ingress: floating + `nodes = ["n1"]`}
 	onRouter := func(command string) {
 		if err := c.network.sw.batch(command + "\n"); err != nil {
 			t.Fatal(err)
@@ -217,8 +219,10 @@ func TestFloatingAddresses_Long(t *testing.T) {
 		t.Fatalf("%s has taken the router's address", nodes[0].Name)
 	}
 	onRouter("addr del " + floating4 + "/32 dev br0")
-	first := s.awaitHolder(both, home)
+	first := s.awaitHolder(both)
 	s.awaitProblem(home, "floating_address_failing", "")
+	s.ingress = floating + `nodes = ["n1", "n2"]`
+	s.must(s.deploy(home))
 
 	first.KillAgent()
 	s.awaitProblem(home, "node_down", first.Name)
