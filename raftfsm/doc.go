@@ -67,6 +67,10 @@
 //	                                                66 RecordArrival
 //	                                                67 SetAddress
 //	                                                68 RecordDNS
+//	                                                69 ReportPrimary
+//	                                                70 Depose
+//	                                                71 Acquit
+//	                                                72 Nominate
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version

@@ -63,3 +63,11 @@ func (c *Cluster) Promote(name string) {
 	replica, _ := c.S.Replication.At(Server).Replica("id-" + name)
 	c.Must(state.Promote{Component: Server, Node: replica.Node, Base: replica.Revision, Forced: true})
 }
+
+// FailPrimary reports that the primary of Server cannot commit. ahead names a replica that has more WAL; "" = none.
+func (c *Cluster) FailPrimary(ahead string) {
+	c.t.Helper()
+	held := c.S.Custody.At(Server)
+	n, _ := c.S.NodeByName(ahead)
+	c.Must(state.ReportPrimary{Component: Server, Node: held.Node, Epoch: held.Epoch, Failure: "it fails", Ahead: n.ID})
+}

@@ -181,6 +181,14 @@ func (t *tx) apply(c Command) Result {
 		return t.reportReplica(c)
 	case Promote:
 		return t.promote(c)
+	case ReportPrimary:
+		return t.reportPrimary(c)
+	case Depose:
+		return t.depose(c)
+	case Acquit:
+		return t.acquit(c)
+	case Nominate:
+		return t.nominate(c)
 	case ReportEntrance:
 		return t.reportEntrance(c)
 	case RecordArrival:

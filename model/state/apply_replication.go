@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 )
@@ -31,7 +32,7 @@ type ReportReplica struct {
 	Problem   string `cbor:"4,keyasint,omitempty"`
 }
 
-// Promote gives custody to a replica whose primary is fenced. Nothing is lost, so the timeline stays.
+// Promote gives custody to a replica whose primary is fenced or deposed. If nothing is lost, the timeline stays.
 type Promote struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`            // of the replica
@@ -84,7 +85,10 @@ func (t *tx) markReplica(c MarkReplica) Result {
 		return refuse(ErrDenied, "%s is not the primary", t.s.NodeName(c.Node))
 	case t.s.Nodes.At(c.Node).Down: // it must not keep a replica from taking its place
 		return refuse(ErrEpoch, "node %s was marked down since", t.s.NodeName(c.Node))
+	case all.Deposed || all.Behind:
+		return refuse(ErrGate, "a replica is to take the place of the primary on %s", t.s.NodeName(c.Node))
 	}
+	replica.Whole = replica.Whole && advances
 	replica.Status, replica.Unproven, replica.Revision, all.Revision = c.Status, false, t.index, t.index
 	putReplica(t.s, c.Component, all, replica)
 	return Result{}
@@ -114,9 +118,25 @@ func (t *tx) promote(c Promote) Result {
 	if why := CanPromote(t.s, c); why != "" {
 		return refuse(ErrGate, "%s", why)
 	}
-	t.revoke(t.s.Replication.At(c.Component).Primary, t.s.LeaseGroup(LeaseKeyOf(c.Component))...)
-	t.handOver(c.Component, c.Node)
+	was := t.s.Replication.At(c.Component)
+	t.revoke(was.Primary, t.s.LeaseGroup(LeaseKeyOf(c.Component))...)
+	if c.Node == was.Primary {
+		t.fork(c.Component)
+	} else {
+		t.handOver(c.Component, c.Node)
+	}
+	if was.Deposed || c.Node == was.Primary {
+		t.unseat(c.Component, was.Primary, "the data on "+t.s.NodeName(c.Node)+" are promoted")
+	}
 	return Result{}
+}
+
+// fork begins a new timeline for data that are promoted although they may lack commits.
+func (t *tx) fork(component string) {
+	held, all := t.s.Custody.At(component), t.s.Replication.At(component)
+	held.Timeline, held.Epoch, all.Promoting, all.Forks = fmt.Sprint(t.index, takenOver), t.index, true, true
+	putCustody(t.s, component, held)
+	t.s.Replication = t.s.Replication.Set(component, all)
 }
 
 // handOver gives custody to a replica. The former primary is the last of the replicas until the leader decides otherwise.
@@ -125,20 +145,40 @@ func (t *tx) handOver(component, node string) {
 	if held.Node == node {
 		return
 	}
-	if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
+	heir, _ := all.Replica(node)
+	if t.s.Version >= DeposalVersion {
+		all = t.withWholeCopies(all)
+	} else if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
 		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
 	}
 	held.Node, held.Epoch, held.Pinned, all.Promoting = node, t.index, "", true
 	putCustody(t.s, component, held)
 	t.s.Replication = t.s.Replication.Set(component, all)
+	if t.s.Version >= DeposalVersion && !heir.HasAll() {
+		t.fork(component)
+	}
 }
 
-// Heir returns the replica that gets custody if a person gives up the primary's node: one that is in sync, or else unproven, on a
+// withWholeCopies notes which copies can still be promoted if the next primary fails before it serves.
+func (t *tx) withWholeCopies(all Replication) Replication {
+	former := t.newReplica(all.Primary)
+	former.Whole = !all.Behind && !all.Forks
+	all.Replicas, all.Forks = append(slices.Clone(all.Replicas), former), false
+	for i, x := range all.Replicas {
+		all.Replicas[i].Whole = x.HasAll()
+	}
+	if all.Deposed && !slices.Contains(all.Suspects, all.Primary) {
+		all.Suspects = append(slices.Clone(all.Suspects[max(0, len(all.Suspects)-maxReplicaNodes):]), all.Primary)
+	}
+	return all
+}
+
+// Heir returns the replica that gets custody if a person gives up the primary's node: one that has all commits, or else an unproven one, on a
 // node that is up if possible. Its Node is "" if there is none.
 func Heir(s *State, component string) (heir Replica) {
 	for _, x := range s.Replication.At(component).Replicas {
 		better := heir.Unproven && !x.Unproven || heir.Unproven == x.Unproven && s.Nodes.At(heir.Node).Down && !s.Nodes.At(x.Node).Down
-		if (x.Status == Sync || x.Unproven) && s.IsMember(x.Node) && (heir.Node == "" || better) {
+		if (x.HasAll() || x.Unproven) && s.IsMember(x.Node) && (heir.Node == "" || better) {
 			heir = x
 		}
 	}
@@ -159,9 +199,22 @@ func (s *State) WithPrimary(component, node string) *State {
 func notePrimary(s *State, r Instance) {
 	if r.Replicates && s.Version >= ReplicationVersion {
 		all := s.Replication.At(r.CustodyKey())
-		all.Promoting = false
+		all.Promoting, all.Forks = false, false
 		s.Replication = s.Replication.Set(r.CustodyKey(), all)
 	}
+}
+
+// release lets a primary that serves acknowledge commits without the copies that could have taken its place.
+func release(s *State, component string, all Replication) Replication {
+	if all.Promoting || all.Behind || all.Deposed || !all.keepsWhole() {
+		return all
+	}
+	all.Replicas = slices.Clone(all.Replicas)
+	for i := range all.Replicas {
+		all.Replicas[i].Whole = false
+	}
+	s.Replication = s.Replication.Set(component, all)
+	return all
 }
 
 // followCustody adjusts replicas and carried states to the custody of their servers. It runs after each command, so that no way
@@ -174,15 +227,22 @@ func (t *tx) followCustody() {
 			t.dropCarried(component)
 			continue
 		}
+		all = release(t.s, component, all)
 		changed := held.Node != all.Primary || held.Timeline != all.Timeline
 		gone := func(x Replica) bool { return x.Node == held.Node || !t.s.Nodes.Has(x.Node) }
 		if !changed && !slices.ContainsFunc(all.Replicas, gone) {
 			continue
 		}
 		now := Replication{Primary: held.Node, Timeline: held.Timeline, Revision: t.index, Promoting: all.Promoting && held.Node != ""}
+		now.Forks, now.Suspects = all.Forks && now.Promoting, all.Suspects
+		if !changed {
+			now.Failure, now.Behind, now.Deposed = all.Failure, all.Behind, all.Deposed
+		}
+		sameHistory := now.Promoting && held.Timeline == all.Timeline
 		for _, replica := range all.Replicas {
-			if changed {
+			if whole := replica.Whole && sameHistory; changed {
 				replica = t.newReplica(replica.Node)
+				replica.Whole = whole
 			}
 			if !gone(replica) {
 				now.Replicas = append(now.Replicas, replica)

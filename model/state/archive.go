@@ -1,6 +1,9 @@
 package state
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Archive describes a snapshot that is a chain: a base backup of a server, and the WAL since. The next snapshot of the chain
 // has the same base backup and more WAL. Since Version 10.
@@ -32,4 +35,14 @@ func keptArchive(s *State, a Archive) Archive {
 		return Archive{}
 	}
 	return a
+}
+
+// Reach returns how far a chain goes at least: to the end of its last whole segment of 16 MiB.
+func (a Archive) Reach() (c ServerCopy) {
+	var high, low uint64
+	if _, err := fmt.Sscanf(a.LastWAL, "%8X%8X%8X", &c.Timeline, &high, &low); err != nil {
+		return ServerCopy{}
+	}
+	c.Lineage, c.End = a.Lineage, high<<32+(low+1)<<24
+	return c
 }

@@ -179,6 +179,12 @@ const (
 	MaxDNSValues = 64 // of one host
 )
 
+// DeposalVersion is the first version with the commands of deposal.go, and with Replica.Whole.
+const DeposalVersion = 13
+
+// maxFailure bounds the bytes of Replication.Failure.
+const maxFailure = 512
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

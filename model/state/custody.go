@@ -504,5 +504,5 @@ func TakenOver(index uint64, snap Snapshot) string {
 	return fmt.Sprintf("%d from %d", index, snap.Generation) + takenOver
 }
 
-// WasTakenOver reports whether a timeline was made by TakenOver.
+// WasTakenOver reports whether a timeline was made by TakenOver, or by a promotion that may have lost commits.
 func WasTakenOver(timeline string) bool { return strings.HasSuffix(timeline, takenOver) }

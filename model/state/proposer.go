@@ -73,6 +73,8 @@ func speaksOf(c Command, node string) bool {
 		return c.Node == node
 	case ReportReplica:
 		return c.Node == node
+	case ReportPrimary:
+		return c.Node == node
 	case ReportEntrance:
 		return c.Node == node
 	case Promote:

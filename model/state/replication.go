@@ -29,9 +29,14 @@ type Replica struct {
 	Revision uint64 `cbor:"3,keyasint"`
 	Port     int    `cbor:"4,keyasint,omitempty"` // on which the standby answers queries; 0 = it does not
 	Problem  string `cbor:"5,keyasint,omitempty"` // why its node cannot keep the standby; "" = it can
-	// Unproven says that it was Sync when the cluster was rebuilt, and has had no status since. Only a person may promote it.
+	// Unproven says that it was Sync when the cluster was rebuilt, or was nominated, and has had no status since. Only a person may promote it.
 	Unproven bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
+	// Whole says that it has every acknowledged commit, although it does not follow the primary. That acknowledges nothing meanwhile.
+	Whole bool `cbor:"11,keyasint,omitempty" json:",omitempty"`
 }
+
+// HasAll reports whether the replica has every acknowledged commit.
+func (x Replica) HasAll() bool { return x.Status == Sync || x.Whole }
 
 // Replication names the replicas of a server. It exists from the server's first start for as long as its Custody.
 type Replication struct {
@@ -42,6 +47,16 @@ type Replication struct {
 	Revision uint64    `cbor:"4,keyasint"`           // log index of the last change of a node or a status
 	// Promoting says that Primary was a replica, and that no instance has become active there yet.
 	Promoting bool `cbor:"5,keyasint,omitempty"`
+	// Forks says that the data which are being promoted may lack commits, and so begin a history of their own.
+	Forks bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
+	// Failure says why the primary cannot commit, although its node is up; "" = nothing is known.
+	Failure string `cbor:"11,keyasint,omitempty" json:",omitempty"`
+	// Behind says that the primary has lost WAL that a replica has. It does not start again.
+	Behind bool `cbor:"12,keyasint,omitempty" json:",omitempty"`
+	// Deposed says that the primary can give up no replica, and that one may take its place at once.
+	Deposed bool `cbor:"13,keyasint,omitempty" json:",omitempty"`
+	// Suspects are the nodes on which the primary was deposed lately. It goes back there only if a person or a dead node makes it.
+	Suspects []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 }
 
 // Replica returns the replica on a node.
@@ -60,6 +75,10 @@ func (r Replication) Nodes(statuses ...ReplicaStatus) (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+func (r Replication) keepsWhole() bool {
+	return slices.ContainsFunc(r.Replicas, func(x Replica) bool { return x.Whole })
 }
 
 // CommitRule says what a server waits for before it acknowledges a commit.
@@ -81,9 +100,9 @@ func CommitRuleOf(s *State, component, node string) CommitRule {
 	if held, exists := s.Custody.Get(component); exists && held.Node != node {
 		return rule
 	}
-	policy := s.PolicyOf(component)
-	rule.Nodes = s.Replication.At(component).Nodes(CatchingUp, Sync)
-	rule.Blocked = len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
+	policy, all := s.PolicyOf(component), s.Replication.At(component)
+	rule.Nodes = all.Nodes(CatchingUp, Sync)
+	rule.Blocked = all.Deposed || all.keepsWhole() || len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
 	return rule
 }
 
@@ -103,10 +122,13 @@ func LeaseKeyOf(component string) string {
 func CanPromote(s *State, c Promote) string {
 	all := s.Replication.At(c.Component)
 	switch replica, _ := all.Replica(c.Node); {
-	case replica.Status != Sync && (!replica.Unproven || !c.Unproven) || replica.Revision != c.Base:
+	case s.Version >= DeposalVersion && c.Unproven && c.Node == all.Primary && all.Failure != "" && c.Base == all.Revision:
+		// A person accepts the data of a primary that is behind, or cannot compare them.
+	case !replica.HasAll() && (!replica.Unproven || !c.Unproven) || replica.Revision != c.Base:
 		return fmt.Sprintf("the replica on %s may lack acknowledged commits", s.NodeName(c.Node))
 	case s.Nodes.At(c.Node).Down:
 		return fmt.Sprintf("%s is down", s.NodeName(c.Node))
+	case all.Deposed:
 	case !s.Nodes.At(all.Primary).Fenced:
 		return fmt.Sprintf("%s is not fenced", s.NodeName(all.Primary))
 	case !c.Forced && BindingTerm(s, LeaseKeyOf(c.Component), all.Primary) > 0:

@@ -13,6 +13,7 @@ func (s *State) WithUnprovenReplicas() *State {
 			if replica.Revision = s.Index; replica.Status == Sync {
 				replica.Status, replica.Unproven = CatchingUp, true
 			}
+			replica.Unproven, replica.Whole = replica.Unproven || replica.Whole, false
 		}
 		then.Replication = then.Replication.Set(component, all)
 	}

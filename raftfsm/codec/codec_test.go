@@ -161,6 +161,14 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.ReportEntrance](t)
 	case state.RecordArrival:
 		return draw[state.RecordArrival](t)
+	case state.ReportPrimary:
+		return draw[state.ReportPrimary](t)
+	case state.Depose:
+		return draw[state.Depose](t)
+	case state.Acquit:
+		return draw[state.Acquit](t)
+	case state.Nominate:
+		return draw[state.Nominate](t)
 	case state.SetAddress:
 		return draw[state.SetAddress](t)
 	case state.RecordDNS:
@@ -218,7 +226,7 @@ func TestKindsArePinned(t *testing.T) {
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
-		ReportEntrance RecordArrival SetAddress RecordDNS`)
+		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

@@ -84,6 +84,10 @@ var kinds = []kind{
 	kindOf[state.RecordArrival](66),
 	kindOf[state.SetAddress](67),
 	kindOf[state.RecordDNS](68),
+	kindOf[state.ReportPrimary](69),
+	kindOf[state.Depose](70),
+	kindOf[state.Acquit](71),
+	kindOf[state.Nominate](72),
 }
 
 func kindOf[C state.Command](number uint64) kind {
