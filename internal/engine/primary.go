@@ -25,6 +25,10 @@ type Position uint64
 type Member interface {
 	Data
 	Role() (Role, error)
+	// Inspect reads how far the data go. It fails if no server could start on them.
+	Inspect(context.Context) (state.ServerCopy, error)
+	// Vitals looks whether a primary could commit. It may take ten seconds if the server hangs.
+	Vitals(context.Context) state.Vitals
 	// ClearStale removes the locks and sockets of a server that was killed.
 	ClearStale() error
 	// Senders opens a session, if a server runs in that role. Else the error is ErrNotRunning.
@@ -72,6 +76,8 @@ type Offer struct {
 	Timeline uint32              `json:"timeline"`
 	Forks    map[uint32]Position `json:"forks"`  // where each earlier timeline was left
 	Oldest   Position            `json:"oldest"` // of the WAL that it can send
+	// Unchecked are the timelines that it has left after a crash, without knowing whether a replica had more of them.
+	Unchecked []uint32 `json:"unchecked,omitempty"`
 }
 
 // Sender is the stream to one replica.

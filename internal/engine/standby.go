@@ -12,6 +12,10 @@ type Server interface {
 	Member
 	Follower
 	Mender
+	// Branch has the next start of a stopped primary begin a new timeline. unchecked is the one that it leaves, for Offer; 0 = none.
+	Branch(unchecked uint32) error
+	// Fork gives the data the lineage that belongs to a text, so that no other copy takes them for its own history.
+	Fork(history string) error
 	// ResetAltered empties the file that Altered names.
 	ResetAltered() error
 	// Shutdown returns the position of a stopped primary's last record. It fails unless the shutdown was clean.
@@ -100,6 +104,7 @@ type Diagnosis struct {
 	Remedy     Remedy
 	Why        string // for people
 	Related    bool   // the data are of the offer's lineage
+	HadMore    bool   // they may have acknowledged commits that the primary has lost
 	Broken     bool   // the standby keeps dying, or has long made no progress
 	Unreadable error  // what could not be read, and was taken for damage
 }

@@ -50,7 +50,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 // or for its turn.
 func (l Layout) refusal(ctx context.Context) error {
 	err := l.Ping(ctx)
-	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "could not fork") {
+	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || isForLoad(err) {
 		return nil
 	}
 	return err

@@ -49,8 +49,8 @@ func (l Layout) HasData() (bool, error) {
 	return err == nil, err
 }
 
-// readData reads a regular file in PGDATA. It follows no link out of there.
-func (l Layout) readData(name string, limit int64) ([]byte, error) {
+// openData opens a regular file in PGDATA. It follows no link out of there.
+func (l Layout) openData(name string, limit int64) (*os.File, error) {
 	root, err := os.OpenRoot(l.Data())
 	if err != nil {
 		return nil, err
@@ -60,10 +60,18 @@ func (l Layout) readData(name string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("in %s: %w", l.Data(), err)
 	}
-	defer func() { _ = f.Close() }()
 	if fi, err := f.Stat(); err != nil || !fi.Mode().IsRegular() || fi.Size() > limit {
-		return nil, errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes", f.Name(), limit))
+		return nil, errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes", f.Name(), limit), f.Close())
 	}
+	return f, nil
+}
+
+func (l Layout) readData(name string, limit int64) ([]byte, error) {
+	f, err := l.openData(name, limit)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 

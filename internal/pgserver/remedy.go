@@ -3,6 +3,7 @@ package pgserver
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
@@ -21,9 +22,10 @@ type local struct {
 	lineage    string
 	timeline   uint32 // of their newest WAL
 	checkpoint Checkpoint
-	replay     engine.Replay // zero unless a standby answers
-	broken     bool          // the standby keeps dying, or has long made no progress
-	rewound    bool          // since they last streamed
+	end        engine.Position // of their WAL, if they have left the primary's timeline; 0 = unknown
+	replay     engine.Replay   // zero unless a standby answers
+	broken     bool            // the standby keeps dying, or has long made no progress
+	rewound    bool            // since they last streamed
 }
 
 // Diagnose implements engine.Mender. What cannot be read stays zero, and so leads to a clone or a rewind.
@@ -35,9 +37,16 @@ func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Sympt
 		d.timeline, timelineErr = s.Timeline()
 		d.checkpoint, checkpointErr = s.LastCheckpoint(ctx)
 	}
+	fork, forked := o.Forks[d.timeline]
+	unchecked := slices.Contains(o.Unchecked, d.timeline)
+	if forked && (d.role == engine.Primary || unchecked) {
+		c, _ := s.Inspect(ctx)
+		d.end = engine.Position(c.End)
+	}
 	d = d.withProgress(p, s.Recovering(), time.Now())
 	how, why := remedyFor(d, o)
-	return engine.Diagnosis{Remedy: how, Why: why, Related: d.lineage == o.Lineage, Broken: d.broken, Unreadable: cmp.Or(lineageErr, timelineErr, checkpointErr)}
+	return engine.Diagnosis{Remedy: how, Why: why, Related: d.lineage == o.Lineage, HadMore: unchecked && d.lineage == o.Lineage && d.end > fork, Broken: d.broken,
+		Unreadable: cmp.Or(lineageErr, timelineErr, checkpointErr)}
 }
 
 // withProgress updates p, and adds to d what follows from a standstill. segment is from Recovering.
@@ -68,12 +77,16 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 		return engine.Clone, "the primary's data had been replaced"
 	case d.role == engine.Promoting, !forked && (d.role == engine.Primary || d.timeline != o.Timeline):
 		return engine.Clone, "its timeline was not in the primary's history"
+	case d.role == engine.Primary && d.end < fork: // pg_rewind would take them for an ancestor, although their pages may be newer
+		return engine.Clone, "it had lost the end of its WAL"
 	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
 		return engine.Demote, "it has handed over all its WAL"
 	case d.role == engine.Primary && fork < o.Oldest, d.replay.Starved && d.replay.Position < o.Oldest:
 		return engine.Clone, "the primary no longer had the WAL that it needed"
 	case d.role == engine.Primary:
 		return engine.Rewind, "it had been the primary"
+	case forked && d.end > fork: // it is saved first, and may not have replayed that far
+		return engine.Clone, "it had WAL that the primary had lost"
 	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind goes by the checkpoint
 		return engine.Clone, "it was ahead of the new primary"
 	case forked && d.replay.Position > fork:

@@ -10,11 +10,11 @@ import (
 func TestRemedy(t *testing.T) {
 	offer := engine.Offer{Lineage: "ours", Timeline: 4, Forks: map[uint32]engine.Position{1: 50, 2: 500}, Oldest: 100}
 	primary := func(timeline uint32, at engine.Position, shutdown bool) local {
-		return local{role: engine.Primary, lineage: "ours", timeline: timeline, checkpoint: Checkpoint{Position: at, Timeline: timeline, Shutdown: shutdown}}
+		return local{role: engine.Primary, lineage: "ours", timeline: timeline, end: max(at, offer.Forks[timeline]), checkpoint: Checkpoint{Position: at, Timeline: timeline, Shutdown: shutdown}}
 	}
 	standby := func(timeline uint32, at engine.Position) local {
 		d := primary(timeline, 1, false)
-		d.role, d.replay = engine.Replica, engine.Replay{Position: at, Starved: true}
+		d.end, d.role, d.replay = 0, engine.Replica, engine.Replay{Position: at, Starved: true}
 		return d
 	}
 	but := func(d local, change func(*local)) local {
@@ -29,6 +29,8 @@ func TestRemedy(t *testing.T) {
 		"handed over":                     {primary(2, 400, true), engine.Demote},
 		"shut down after the fork":        {primary(2, 500, true), engine.Rewind},
 		"crashed":                         {primary(2, 400, false), engine.Rewind},
+		"lost the end of its WAL":         {but(primary(2, 400, true), func(d *local) { d.end = 499 }), engine.Clone},
+		"had more than the primary":       {but(standby(2, 400), func(d *local) { d.end = 501 }), engine.Clone},
 		"crashed long ago":                {primary(1, 40, false), engine.Clone},
 		"a primary on the same timeline":  {primary(4, 600, true), engine.Clone},
 		"a primary of another lineage":    {but(primary(2, 400, true), func(d *local) { d.lineage = "other" }), engine.Clone},

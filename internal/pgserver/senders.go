@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -74,7 +75,7 @@ func (l Layout) senders(ctx context.Context, want engine.Role) (*Senders, error)
 // Admit gives a replica its role and its slot.
 func (c *Senders) Admit(ctx context.Context, node string) (o engine.Offer, err error) {
 	defer admitting.Lock(string(c.layout))()
-	o.Lineage = c.lineage
+	o.Lineage, o.Unchecked = c.lineage, c.layout.unchecked()
 	if o.Password, err = c.makeRole(ctx, ReplicaName(c.lineage, node)); err != nil {
 		return o, err
 	}
@@ -216,7 +217,7 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Posi
 func (l Layout) Altered() string {
 	text, err := l.note(alteredFile)
 	empty := err == nil && text == ""
-	if empty || errors.Is(err, fs.ErrNotExist) || isShortage(err) { // each sample looks again
+	if empty || errors.Is(err, fs.ErrNotExist) || isShortage(err) || errors.Is(err, syscall.EIO) { // each sample looks again
 		return ""
 	}
 	return alteredFile

@@ -1,0 +1,57 @@
+package pgserver
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	vitalsTimeout = 2 * time.Second // for a session; one that takes longer waits for a lock or for its turn
+	greetTimeout  = 7 * time.Second
+)
+
+// Vitals implements engine.Member. It writes no WAL.
+func (l Layout) Vitals(ctx context.Context) state.Vitals {
+	pid, status := l.postmaster()
+	recovery := func() state.Vitals {
+		return state.Vitals{Recovers: true, Stall: "its recovery does not advance", Progress: recoveryProgress(pid)}
+	}
+	if status == "starting" {
+		return recovery()
+	}
+	brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
+	defer cancel()
+	rows, err := l.Ask(brief, `SELECT pg_current_wal_flush_lsn(),
+		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event ~* '^wal(init)?(sync|write)$')`)
+	switch {
+	case err == nil && rows[0][1] == "true":
+		return state.Vitals{Stall: "its disk does not take the WAL", Progress: rows[0][0]}
+	case err == nil || isForLoad(err) && brief.Err() == nil:
+		return state.Vitals{}
+	case brief.Err() == nil && errors.Is(err, pglocal.ErrNotRunning):
+		return state.Vitals{Fault: "its server does not run"}
+	case brief.Err() == nil && strings.Contains(recoveryProgress(pid), ": startup"): // after the crash of one of its processes
+		return recovery()
+	case brief.Err() == nil:
+		return state.Vitals{Fault: "its server refuses sessions: " + err.Error()}
+	case l.greets(ctx, greetTimeout) || l.greets(ctx, time.Second): // the whole machine may have been paused during the first try
+		return state.Vitals{}
+	}
+	return state.Vitals{Stall: "its server takes no connection"}
+}
+
+func (l Layout) greets(ctx context.Context, within time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	return pglocal.Greet(ctx, l.Sockets()) == nil
+}
+
+// isForLoad reports whether a server has refused a session because it has too many.
+func isForLoad(err error) bool {
+	return pglocal.IsBusy(err) || strings.Contains(err.Error(), "could not fork")
+}
