@@ -86,6 +86,7 @@ func (s *sim) replicate() {
 		return
 	}
 	for _, n := range s.nodes {
+		s.watchPrimary(n)
 		if r, runs := n.primary(); runs {
 			s.followRule(n)
 			s.commit(n, r)
@@ -166,14 +167,14 @@ func (s *sim) keepStandby(n *simNode) {
 	if !named || i < 0 || s.rng.IntN(3) == 0 {
 		return
 	}
-	if cmd, _, due := reconcile.Promotion(st, simCarrier, n.id); due && n.pg.standby {
+	if cmd, _, due := reconcile.Promotion(st, simCarrier, n.id); due && (n.pg.standby || replica.Whole) {
 		if s.propose(n, cmd) {
 			s.wal.promotions++
 		}
 		return
 	}
 	from := s.nodes[i]
-	if _, runs := from.primary(); !runs || from.alone != n.alone || n.pg.slow {
+	if _, runs := from.primary(); !runs || from.alone != n.alone || n.pg.slow || all.Promoting {
 		return
 	}
 	last := from.disk[simServer]
@@ -286,6 +287,7 @@ func (s *sim) recordReplicas() {
 	s.deployServer(1, false, "n1")
 	s.failOver(false)
 	s.recordContents()
+	s.recordDeposals()
 	replica := s.state.Replication.At(simCarrier).Replicas[0]
 	s.accept(state.ReportReplica{Component: simCarrier, Node: replica.Node, Port: 20000})
 	s.apply(state.Promote{Component: simCarrier, Node: replica.Node, Base: replica.Revision})

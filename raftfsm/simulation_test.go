@@ -58,6 +58,8 @@ type simLate struct {
 type simNode struct {
 	simLeases
 	pg       simPostgres
+	ailment  simAilment
+	ailing   time.Time // since when
 	id       string
 	up       bool
 	since    time.Time // of the last change of up
@@ -339,7 +341,7 @@ func (s *sim) turn() {
 		if s.rng.IntN(40) == 0 {
 			n.journal = n.seen
 		}
-		if s.rng.IntN(3) > 0 { // a node may lag
+		if s.rng.IntN(3) > 0 && n.ailment != simHalfDead { // a node may lag
 			n.seen += s.rng.IntN(len(s.log) - n.seen)
 			if s.rng.IntN(2) == 0 {
 				n.seen = len(s.log) - 1
@@ -570,6 +572,9 @@ func (s *sim) perform(n *simNode, b simStep) {
 		claim = r.Claim
 	}
 	n.mark(reconcile.Marks(st, b.step), max(claim, st.Index))
+	if starts := b.step.Kind == reconcile.StepStart || b.step.Kind == reconcile.StepRepair; starts && !s.opens(n, r) {
+		return
+	}
 	s.takeData(n, r, b.step.Kind)
 	var snap *state.Snapshot
 	var switchover string
@@ -608,7 +613,7 @@ func (s *sim) perform(n *simNode, b simStep) {
 		if !ok || r.Key == "" || r.Obsolete && b.step.Kind == reconcile.StepStart {
 			return // the agent gives up starts that are not wanted any more
 		}
-		if slices.Contains(spec.Spec.Command, "broken") || s.rng.Float64() < n.flaky {
+		if slices.Contains(spec.Spec.Command, "broken") || s.rng.Float64() < n.flaky || r.Replicates && n.ailment == simCannotStart {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}

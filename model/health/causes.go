@@ -13,7 +13,7 @@ import (
 var (
 	nodeAbsent     = []Code{NodeDown, NodeUnreachable}
 	instanceBroken = []Code{InstanceFailed, InstanceCrashing, InstanceUnhealthy}
-	serviceOut     = []Code{FailoverBlocked, WritesBlocked, ServiceUnavailable, ServiceWaiting}
+	serviceOut     = []Code{FailoverBlocked, PrimaryFailing, WritesBlocked, ServiceUnavailable, ServiceWaiting}
 )
 
 // topic is what a problem is about.
@@ -61,7 +61,7 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		_, gaps := q.count(p.System, p.Service, q.seen.Systems[p.System])
 		return causeOfGaps(gaps, func(g gap) *Problem { return q.causeOfGap(p, g) })
 	case InstanceFailed, InstanceCrashing, InstanceUnhealthy:
-		return q.outage(p.System, q.needs(p.System, p.Service))
+		return cmp.Or(q.find(topic{system: p.System, service: p.Service}, PrimaryFailing), q.outage(p.System, q.needs(p.System, p.Service)))
 	case RequestsFailing:
 		return q.outage(p.System, []string{p.Service})
 	case HostUnreachable:
@@ -73,6 +73,9 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		return q.absence(all.Primary)
 	case WritesBlocked, Unprotected, ReplicasMissing:
 		return q.causeOfShortage(p)
+	case PrimaryFailing:
+		_, all := q.server(p)
+		return q.find(topic{node: q.s.NodeName(all.Primary)}, NodeSick)
 	case ReplicaFailing, SnapshotFailing, ArchiveStuck:
 		return q.find(topic{node: p.Node}, NodeDown, NodeUnreachable, NodeSick)
 	case SnapshotOverdue, PortUnanswered:

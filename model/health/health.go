@@ -40,6 +40,8 @@ const (
 	ReplicaFailing   Code = "replica_failing"
 	ReplicaMisplaced Code = "replica_misplaced"
 	FailoverBlocked  Code = "failover_blocked"
+	PrimaryFailing   Code = "primary_failing"
+	CommitsLost      Code = "commits_lost"
 	CollationChanged Code = "collation_changed"
 
 	ArchiveStuck         Code = "archive_stuck"
@@ -103,7 +105,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
-	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning,
+	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -40,7 +41,7 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	case heir.Node == "":
 		return "no replica is in sync", false
 	case heir.Unproven:
-		return "the replica on " + name + " may lack commits, since the cluster was rebuilt", false
+		return "the replica on " + name + " may lack commits", false
 	case s.Nodes.At(heir.Node).Down:
 		return "the replica that is in sync is on " + name + ", which is down too", false
 	case !s.PolicyOf(component).FailsOver():
@@ -70,6 +71,7 @@ func (e *examination) checkReplicas(r *state.Instance) {
 		e.add(Problem{Code: CollationChanged, System: r.System, Service: r.Service, Hint: "isonomia exec " + r.Service,
 			Message: withReason(r.Service+" now sorts texts with another version of a library, so indexes may miss rows until REINDEX and a REFRESH of the collation's version", stale)})
 	}
+	e.checkLostCommits(r)
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
 		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {
 			e.add(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,
@@ -77,9 +79,47 @@ func (e *examination) checkReplicas(r *state.Instance) {
 		}
 		return
 	}
+	if all.Failure != "" {
+		e.add(failingPrimary(e.s, r))
+		return
+	}
 	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // in a move it is an obsolete one
 		if primary.Node == all.Primary && primary.Phase == state.Active {
 			e.checkProtection(primary, all)
+		}
+	}
+}
+
+// failingPrimary says why a primary that cannot commit is not replaced, with the command that does it.
+func failingPrimary(s *state.State, r *state.Instance) Problem {
+	all, heir := s.Replication.At(r.CustodyKey()), state.Heir(s, r.CustodyKey())
+	node, other := s.NodeName(all.Primary), s.NodeName(heir.Node)
+	outlook, hint := "", "isonomia promote "+r.Service
+	switch reachable := heir.HasAll() && !s.Nodes.At(heir.Node).Down; {
+	case reconcile.MayDepose(s, r.CustodyKey()):
+		outlook, hint = "a replica takes its place", "isonomia events"
+	case reachable && slices.Contains(all.Suspects, heir.Node):
+		outlook = "it has just failed on " + other + " too, so it stays"
+	case reachable && !s.PolicyOf(r.CustodyKey()).FailsOver():
+		outlook = "the model leaves the promotion of the replica on " + other + " to you"
+	case reachable:
+		outlook = "the replica on " + other + " has trouble of its own"
+	case reconcile.WaitsForAReplica(all):
+		outlook, hint = "start "+cmp.Or(other, "that node")+", or go on without what it has", hint+" --to "+node+" --dry-run"
+	default:
+		outlook, hint = "no replica in sync is up", "isonomia logs "+r.Service+" --on "+node
+	}
+	return Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: hint,
+		Message: withReason("the primary of "+r.Service+" on "+node+" cannot commit", all.Failure) + "; " + outlook}
+}
+
+// checkLostCommits reports the newest replica that was saved because it had more than its primary, until that snapshot is dropped.
+func (e *examination) checkLostCommits(r *state.Instance) {
+	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
+		if snap.Kind().IsStray() && snap.Why == reconcile.HadMore {
+			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
+				Message: fmt.Sprintf("%s has lost commits in a crash: the replica on %s had them, and is kept as snapshot %d", r.Service, e.s.NodeName(snap.Node), snap.Generation)})
+			return
 		}
 	}
 }

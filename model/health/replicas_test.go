@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -40,6 +41,16 @@ func TestReplicaProblems(t *testing.T) {
 		"other collation": {"", func(s *scene) {
 			s.Announce(types.AttrPostgreSQL, "15::"+types.FormatCollationUses(map[string]types.CollationUse{modeltest.Server: {Stale: "by_name in db"}}), "n1")
 		}, "collation_changed: by_name in db"},
+		"deposal":     {one, func(s *scene) { s.Sync("n2"); s.FailPrimary("") }, "primary_failing: it fails; a replica takes its place"},
+		"fails alone": {one, func(s *scene) { s.FailPrimary("") }, "primary_failing: it fails; no replica in sync is up"},
+		"behind":      {one, func(s *scene) { s.FailPrimary("n2"); s.Down("n2") }, "primary_failing: it fails; start n2, or go on without what it has"},
+		"had more": {"", func(s *scene) {
+
+			s.Must(state.TakeSnapshot{Foreign: true, Epoch: s.S.Nodes.At("id-n2").Epoch,
+				Snapshot: state.Snapshot{System: "default", Service: "pg", Container: types.PostgreSQLServer, ID: "x", Stray: true, Why: reconcile.HadMore, Node: "id-n2"}})
+
+		},
+			"commits_lost: the replica on n2 had them, and is kept as snapshot 1"},
 		"failover":  {one, syncedUntil("n1"), ""},
 		"too early": {one, func(s *scene) { s.Down("n1") }, "failover_blocked: no replica is in sync"},
 		"never": {one + "\nstate { take_over = \"never\" }", syncedUntil("n1"),
@@ -49,7 +60,7 @@ func TestReplicaProblems(t *testing.T) {
 		k.happen(s)
 		var found []string
 		for _, p := range Problems(s.S, s.seen) {
-			if _, why, _ := strings.Cut(p.Message, ": "); slices.Contains([]Code{Unprotected, WritesBlocked, ReplicasMissing, ReplicaFailing, FailoverBlocked, CollationChanged}, p.Code) {
+			if _, why, _ := strings.Cut(p.Message, ": "); slices.Contains([]Code{Unprotected, WritesBlocked, ReplicasMissing, ReplicaFailing, FailoverBlocked, CollationChanged, PrimaryFailing, CommitsLost}, p.Code) {
 				found = append(found, string(p.Code)+": "+why)
 			}
 		}

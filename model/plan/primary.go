@@ -86,6 +86,8 @@ func (c *composer) takesPrimary(s *config.Service, id string) bool {
 		return true
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id), c.in.State.Nodes.At(all.Primary).Down:
 		return false
+	case c.in.Adapt && slices.Contains(all.Suspects, id) && (all.Promoting || c.current(s.Name, id) == nil): // unless a person moves it there
+		return false
 	}
 	return !c.in.Adapt || c.current(s.Name, id) != nil || slices.Contains(all.Nodes(state.Sync), id)
 }

@@ -197,7 +197,7 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 		return nil
 	}
 	x := deployedChoice(parse, s, component)
-	if x == nil || all.Primary == "" {
+	if x == nil || all.Primary == "" || slices.ContainsFunc(all.Replicas, func(x state.Replica) bool { return x.Whole }) || all.Failure != "" {
 		return all.Nodes()
 	}
 	x.failing = failing

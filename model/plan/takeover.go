@@ -58,7 +58,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 		return cmd, 0, "its data follow their server"
 	case !ever && policy.TakeOver < 0:
 		return cmd, 0, "its model says take_over = \"never\""
-	case policy.Replicas > 0 || len(s.Replication.At(key).Nodes(state.Sync)) > 0:
+	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
 		return cmd, 0, "only a replica that is in sync takes its place"
 	case !ever:
 		return cmd, 0, "it has no schedule (every) with copies on other nodes"

@@ -27,7 +27,7 @@ func WithTakeOvers(s *state.State, now time.Time) *state.State {
 	}
 	for key, all := range s.Replication.All() {
 		heir := state.Heir(s, key)
-		if s.Nodes.At(all.Primary).Down && s.PolicyOf(key).FailsOver() && heir.Status == state.Sync && !s.Nodes.At(heir.Node).Down {
+		if s.Nodes.At(all.Primary).Down && s.PolicyOf(key).FailsOver() && heir.HasAll() && !s.Nodes.At(heir.Node).Down {
 			t = *t.WithPrimary(key, heir.Node)
 		}
 	}

@@ -122,6 +122,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	}
 	d.takeOvers()
 	d.fallBacks()
+	d.deposals()
 	if len(d.cmds) > 0 {
 		return d.cmds, d.next, time.Time{}
 	}
@@ -511,7 +512,7 @@ func nodesSum(s *state.State, sys state.System) string {
 		}
 	}
 	for key, all := range s.Replication.Prefix(sys.Name + "/") {
-		fmt.Fprintf(h, "%s %s %t %q;", key, all.Primary, all.Promoting, all.Nodes(state.Sync))
+		fmt.Fprintf(h, "%s %s %t %q %q;", key, all.Primary, all.Promoting, all.Nodes(state.Sync), all.Suspects)
 	}
 	for key, secret := range s.Secrets.Prefix(state.SecretKey(sys.Name, "")) {
 		fmt.Fprintf(h, "%s %d;", key, secret.Newest().Number)

@@ -35,6 +35,8 @@ func CanPromise(s *state.State, component, asker string) string {
 		return fmt.Sprintf("%s is not the primary", s.NodeName(asker))
 	case s.Nodes.At(asker).Down:
 		return fmt.Sprintf("%s is marked down", s.NodeName(asker))
+	case s.Replication.At(component).Deposed:
+		return fmt.Sprintf("the primary on %s is deposed", s.NodeName(asker))
 	}
 	return ""
 }

@@ -25,7 +25,7 @@ type Stream struct {
 // ReplicaMarks returns what the node of a running primary should propose. streams are by node id.
 func ReplicaMarks(s *state.State, component, self string, streams map[string]Stream, soleVoter bool) (cmds []state.MarkReplica) {
 	all := s.Replication.At(component)
-	if all.Primary != self || s.Nodes.At(self).Down {
+	if all.Primary != self || s.Nodes.At(self).Down || all.Deposed || all.Behind {
 		return nil
 	}
 	failed := func(node string) bool { // a standby outlives its agent, so only commits that wait are urgent
@@ -57,24 +57,6 @@ func awaitsLease(s *state.State, component, self string) bool {
 	key := state.LeaseKeyOf(component)
 	unlimited := s.Leases.At(key).Wanted.Term == state.Unlimited || state.BindingTerm(s, key, self) == state.Unlimited
 	return unlimited && s.PolicyOf(component).FailsOver()
-}
-
-// promotionTurn is how long a replica leaves the promotion to each one that is preferred.
-const promotionTurn = 3 * time.Second
-
-// Promotion returns the command with which a node takes the place of a fenced primary. The node proposes it once due has been
-// true for the given delay, and only if it has the replica's data.
-func Promotion(s *state.State, component, self string) (cmd state.Promote, delay time.Duration, due bool) {
-	all := s.Replication.At(component)
-	replica, _ := all.Replica(self)
-	cmd = state.Promote{Component: component, Node: self, Base: replica.Revision}
-	if s.PolicyOf(component).TakeOver < 0 || state.CanPromote(s, cmd) != "" {
-		return cmd, 0, false
-	}
-	up := slices.DeleteFunc(all.Nodes(state.Sync), func(node string) bool { return s.Nodes.At(node).Down })
-	unfit := func(node string) bool { n := s.Nodes.At(node); return !n.Takes() || n.TakesNothingNew() != "" }
-	order := append(slices.DeleteFunc(slices.Clone(up), unfit), up...)
-	return cmd, time.Duration(slices.Index(order, self)) * promotionTurn, true
 }
 
 // stranded rolls a deployment back if a database was to leave its server, and nothing can dump it any more.

@@ -81,6 +81,9 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 		return planReplacement(s, r, req)
 	case stranded:
 		return planTakeOver(s, r, holder, req)
+	case req.TakeOver && req.Generation == 0 && s.Replication.At(r.DataKey()).Failure != "":
+		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("the primary of %s fails on a node that is up", r.Service),
+			Hint: fmt.Sprintf("To replace it: isonomia promote %s --system %s.", r.Service, r.System)}
 	case req.TakeOver && req.Generation == 0: // the leader was first, or the node is back: a snapshot would undo newer writes
 		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("there is nothing to take over: the data of %s are not on a node that is down", r.Service),
 			Hint: "See isonomia status --system " + r.System + "."}
@@ -140,14 +143,17 @@ func planReplacement(s *state.State, r state.Instance, req RestoreRequest) (Rest
 }
 
 // Compose returns the manifest of a restore by deployment: that of intent in, with the service on p.Node and the data of
-// p.Source. The model may place the service elsewhere all the same.
+// p.Source, if it has one. The model may place the service elsewhere all the same.
 func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Intent) (plan.Manifest, config.Diagnostics) {
 	parsed, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return plan.Manifest{}, diags
 	}
 	c := plan.Compose{State: s, System: in.System, Model: parsed, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Halt: map[string]bool{}, Returns: []state.Return{plan.ReturnTo(s, p.Source)}}
+		Halt: map[string]bool{}}
+	if p.Source.Generation != 0 {
+		c.Returns = []state.Return{plan.ReturnTo(s, p.Source)}
+	}
 	for _, r := range s.SystemInstances(in.System) {
 		if r.Obsolete {
 			continue
@@ -155,7 +161,7 @@ func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Inten
 		if r.Halted != "" && p.Instance.Halted == "" { // new data give the users new keys, which would start them
 			c.Halt[r.Service] = true
 		}
-		if r.Service == p.Instance.Service && r.Node != p.Node {
+		if (r.Service == p.Instance.Service || r.Carrier == p.Instance.CustodyKey()) && r.Node != p.Node {
 			r.Node, r.Spec.Ports = p.Node, nil // its numbers there are others
 		}
 		c.Prefer = append(c.Prefer, r.InstanceSpec)

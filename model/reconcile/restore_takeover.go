@@ -64,6 +64,10 @@ func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
 
 func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 	switch node := s.Nodes.At(p.Heir.Node); {
+	case node.Down && len(BestCopies(s, p.Instance.CustodyKey(), nil)) > 0:
+		other := s.NodeName(BestCopies(s, p.Instance.CustodyKey(), nil)[0])
+		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
+			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits: isonomia promote %s --to %s --system %s.", req.Service, other, req.System)}
 	case node.Down: // a snapshot would give up commits that two machines may still have
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
 			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits, name a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}

@@ -48,9 +48,9 @@ func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	return !continued || RestoresUnsaved(s, component)
 }
 
-// RestoresUnsaved reports whether a server is returning to a snapshot although its primary has left no final one.
+// RestoresUnsaved reports whether a server is returning to a snapshot although no node that is up has a final one of its primary.
 func RestoresUnsaved(s *state.State, component string) bool {
 	held := s.Custody.At(component)
 	last, saved := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Timeline != held.Timeline && x.Kind().ServesTakeOver() })
-	return held.Snapshot != "" && held.From == "" && (!saved || last.IsChain())
+	return held.Snapshot != "" && held.From == "" && (!saved || last.IsChain() || !state.HeldByOther(s, last, ""))
 }

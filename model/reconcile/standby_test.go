@@ -37,8 +37,11 @@ func TestReplicaIsNewestIfThePrimaryDiesDuringARestore(t *testing.T) {
 	if !reconcile.ReplicaMayBeNewest(s, server, "l") {
 		t.Error("the replica is given up without a final snapshot")
 	}
-	final := state.Snapshot{ID: "final", System: "shop", Service: "pg", Of: 1, Generation: 2}
-	if s.Snapshots = s.Snapshots.Set(final.Key(), final); reconcile.ReplicaMayBeNewest(s, server, "l") {
-		t.Error("the replica is kept beside a final snapshot")
+	final := state.Snapshot{ID: "final", System: "shop", Service: "pg", Of: 1, Generation: 2, Holders: []string{"n1"}}
+	s.Snapshots = s.Snapshots.Set(final.Key(), final)
+	for _, down := range []bool{false, true} {
+		if s.Nodes = s.Nodes.Set("n1", state.Node{ID: "n1", Down: down}); reconcile.ReplicaMayBeNewest(s, server, "l") != down {
+			t.Errorf("the holder of the final snapshot is down: %v; the replica is kept: %v", down, !down)
+		}
 	}
 }

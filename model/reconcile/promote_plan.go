@@ -1,0 +1,143 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// AwaitsComparison begins the Failure of a primary that does not open before a replica has answered.
+const AwaitsComparison = "after its crash it waits to compare its data with a replica's"
+
+// WaitsForAReplica reports whether a primary could start, but does not while a replica has or may have more.
+func WaitsForAReplica(all state.Replication) bool {
+	return all.Behind || strings.HasPrefix(all.Failure, AwaitsComparison)
+}
+
+// Nominee returns the node whose data a person is offered although they may lack commits; "" if a node that is up has all commits,
+// or if the archive has more than any copy.
+func Nominee(s *state.State, component string, copies Copies) string {
+	best := cmp.Or(BestCopies(s, component, copies)...)
+	replica, _ := s.Replication.At(component).Replica(best)
+	c, answered := copies[best]
+	chain, archived := s.NewestOwn(component, func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") })
+	if !answered || replica.HasAll() || archived && chain.Archive.Lineage == c.Lineage && c.Compare(chain.Archive.Reach()) < 0 {
+		return ""
+	}
+	return best
+}
+
+// PromoteRequest is a person's request to give a server another primary.
+type PromoteRequest struct {
+	System, Service string
+	To              string // id of the node; "": the best copy
+}
+
+// PromoteMethod is how a primary is replaced.
+type PromoteMethod string
+
+// Methods of a promotion.
+const (
+	PromoteBySwitchover PromoteMethod = "switchover" // the primary serves, and hands over in a deployment
+	PromoteByDeposal    PromoteMethod = "deposal"    // its node is up, and is not asked
+	PromoteByFailover   PromoteMethod = "failover"   // its node is down
+	PromoteInPlace      PromoteMethod = "in place"   // it opens without the replica that it waits for
+)
+
+// PromotePlan is what a promotion does. Holder is the node of the present primary, and Heir.Node that of the next one.
+type PromotePlan struct {
+	RestorePlan
+	By PromoteMethod
+}
+
+// ServerOf returns the instance of a replicated server, or of the one in which a database is.
+func ServerOf(s *state.State, system, service string) (state.Instance, error) {
+	r, err := StateInstance(s, system, service)
+	if err == nil && r.Carrier != "" {
+		_, server, _ := state.SplitCustodyKey(r.Carrier)
+		r, err = StateInstance(s, system, server)
+	}
+	if err == nil && !r.Replicates {
+		err = &Refusal{Message: service + " is no server with a primary", Hint: `Only type = "postgresql" has replicas. For other data, see isonomia restore --take-over.`}
+	}
+	return r, err
+}
+
+// PlanPromotion decides how a request is carried out. Its error is a *Refusal.
+func PlanPromotion(s *state.State, req PromoteRequest, copies Copies) (p PromotePlan, err error) {
+	r, err := ServerOf(s, req.System, req.Service)
+	if err != nil {
+		return p, err
+	}
+	component := r.CustodyKey()
+	all := s.Replication.At(component)
+	primary, _ := ReplicatedServer(s, component)
+	p.RestorePlan = RestorePlan{Method: RestoreByPromotion, Instance: r, Holder: s.Nodes.At(all.Primary)}
+	switch status := "See isonomia status --system " + r.System + "."; {
+	case all.Primary == "":
+		return p, &Refusal{Message: r.Service + " has no primary: it is being made, moved or restored", Hint: status}
+	case r.Halted != "":
+		return p, &Refusal{Message: fmt.Sprintf("%s was stopped by %s", r.Service, r.Halted), Hint: fmt.Sprintf("Start it first: isonomia start %s --system %s.", r.Service, r.System)}
+	case req.To == all.Primary && !p.Holder.Down && WaitsForAReplica(all):
+		p.By, p.Heir = PromoteInPlace, state.Replica{Node: all.Primary, Status: state.Async, Unproven: true, Revision: all.Revision}
+		p.Node = all.Primary
+		return p, nil
+	case req.To == all.Primary:
+		return p, &Refusal{Message: fmt.Sprintf("the primary of %s is on %s already", r.Service, p.Holder.Name), Hint: status}
+	case req.To != "" && s.Nodes.At(req.To).Down:
+		return p, &Refusal{Message: s.NodeName(req.To) + " is down", Hint: "Start it, or name another node."}
+	case p.Holder.Down:
+		p.By = PromoteByFailover
+	case all.Failure == "" && primary.Node == all.Primary && primary.Phase == state.Active:
+		p.By = PromoteBySwitchover
+	default:
+		p.By = PromoteByDeposal
+	}
+	if p.Heir, err = p.chooseHeir(s, req.To, copies); err != nil {
+		return p, err
+	}
+	if p.Node = p.Heir.Node; p.By == PromoteByFailover && !p.Holder.Fenced {
+		return p, p.notFenced()
+	}
+	return p, nil
+}
+
+// chooseHeir takes data that may lack commits by itself only if no other node is known to have them.
+func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state.Replica, error) {
+	r, component := p.Instance, p.Instance.CustodyKey()
+	best, known := BestCopies(s, component, copies), state.Heir(s, component)
+	heir, _ := s.Replication.At(component).Replica(cmp.Or(to, cmp.Or(best...)))
+	heir.Node = cmp.Or(to, cmp.Or(best...))
+	command := fmt.Sprintf("isonomia promote %s --to %s --system %s", r.Service, s.NodeName(cmp.Or(heir.Node, "NODE")), r.System)
+	switch {
+	case p.By == PromoteBySwitchover && (to != "" || heir.HasAll()):
+		return state.Replica{Node: heir.Node, Status: state.Sync}, nil // it will be by then
+	case p.By == PromoteBySwitchover:
+		return heir, &Refusal{Message: "no replica of " + r.Service + " is in sync", Hint: "To wait for one on a node of your choice: " + command}
+	case to != "" && !slices.Contains(best, to):
+		return heir, &Refusal{Message: fmt.Sprintf("%s has no usable copy of %s: %s", s.NodeName(to), r.Service, cmp.Or(copies[to].Fault, "it does not answer, or has other data")),
+			Hint: "Leave out --to for the best copy."}
+	case heir.HasAll():
+		return heir, nil
+	case to == "" && (heir.Node == "" || !heir.Unproven && Nominee(s, component, copies) == ""):
+		return heir, p.noCopy()
+	case to == "" && (known.HasAll() || !p.Holder.Down):
+		has := cmp.Or(known.Node, p.Holder.ID)
+		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack commits that %s has", r.Service, s.NodeName(heir.Node), s.NodeName(has)),
+			Hint: fmt.Sprintf("Bring %s back if you can. To go on without those commits: %s", s.NodeName(has), command)}
+	}
+	heir.Status, heir.Unproven = cmp.Or(heir.Status, state.Async), true
+	return heir, nil
+}
+
+func (p PromotePlan) noCopy() error {
+	r := p.Instance
+	hint := fmt.Sprintf("Start %s, or go on from the archive: isonomia restore %s --take-over --dry-run --system %s", p.Holder.Name, r.Service, r.System)
+	if !p.Holder.Down {
+		hint = fmt.Sprintf("See isonomia logs %s --system %s.", r.Service, r.System)
+	}
+	return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a copy of " + r.Service + " that is newer than its archive", Hint: hint}
+}
