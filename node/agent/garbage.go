@@ -272,6 +272,10 @@ func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, 
 	if is, newest := replicaIn(s, t); is && !newest {
 		return nil
 	}
+	return g.saveStray(ctx, s, t, dump, "before a stale copy was deleted")
+}
+
+func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, dump dumper, why string) error {
 	d, err := dump(ctx, s, t, data.Ended)
 	if err != nil {
 		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)
@@ -279,7 +283,7 @@ func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, 
 	if _, known := s.SnapshotByID(t.Spec.CustodyKey(), d.Snapshot.ID); known {
 		return nil
 	}
-	d.Snapshot.Why, d.Snapshot.Stray = "before a stale copy was deleted", true
+	d.Snapshot.Why, d.Snapshot.Stray = why, true
 	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
 	if err != nil {
 		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)

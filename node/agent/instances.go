@@ -250,7 +250,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
 		i.own.mayArm(r.Key)
 	}
-	return i.asPrimary(r.InstanceSpec, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
+	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
 }
 
 // stop has the module stop all that is left of an instance.

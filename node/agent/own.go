@@ -130,6 +130,13 @@ func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	return true
 }
 
+func (o *own) isStarting(key string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	kind := o.running[key].kind
+	return kind == reconcile.StepStart || kind == reconcile.StepRepair
+}
+
 func (o *own) setRunning(key string, r runningStep) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

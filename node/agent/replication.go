@@ -22,6 +22,7 @@ func (a *Agent) newReplication() *replication.Manager {
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Modules: modulesWith[activate.Replicator](a.modules), Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
 		SoleVoter: a.isSoleVoter,
 		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
+		Starts:   a.own.isStarting,
 		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {
@@ -67,14 +68,16 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 }
 
 // keepDiverged saves the data that a replica replaces as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
-func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, dispensable bool) error {
+func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth replication.Worth) error {
 	r.Node = a.cfg.Node
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
-	if err == nil {
-		err = a.Garbage.keepStray(ctx, s, t, a.cfg.States.Dump)
+	if err == nil && worth == replication.LostCommits {
+		err = a.Garbage.saveStray(ctx, s, t, a.dumpReadable, reconcile.HadMore)
+	} else if err == nil {
+		err = a.Garbage.keepStray(ctx, s, t, a.dumpReadable)
 	}
-	if refused := new(state.ResultError); dispensable && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
+	if refused := new(state.ResultError); worth == replication.Unacknowledged && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", refused)
 		return nil
 	}
@@ -92,6 +95,18 @@ func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
 		return fmt.Errorf("%s has become a replica of %s", i.cfg.Name, r.Service)
 	}
 	return work()
+}
+
+// startPrimary starts a server, unless a replica has better data.
+func (i *instances) startPrimary(ctx context.Context, r state.InstanceSpec, in activate.Instance, start func() error) error {
+	return i.asPrimary(r, func() error {
+		if r.Replicates {
+			if err := i.replication.BeforeStart(ctx, r.CustodyKey(), in); err != nil {
+				return err
+			}
+		}
+		return start()
+	})
 }
 
 // stopStandby ends the standby on data that are about to be saved or replaced.
@@ -113,9 +128,9 @@ func (a *Agent) awaitReplica(ctx context.Context, r state.Instance) error {
 // switchOver hands the data of a stopped server to a replica. It reports false if they need a final snapshot instead.
 func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance) bool {
 	in := a.instances.of(s, r.InstanceSpec, r.Claim)
-	to := a.Replication.Successor(ctx, r, in)
+	to, replaced := a.Replication.Successor(ctx, r, in)
 	if to == "" {
-		return false
+		return replaced
 	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: to})

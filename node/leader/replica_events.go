@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -36,10 +37,14 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 	}
 	if heir, promoted := was.Replica(now.Primary); promoted && was.Primary != "" {
 		how := "in a switchover from "
-		if s.Nodes.At(was.Primary).Down || !s.IsMember(was.Primary) {
+		deposed := was.Deposed || slices.Contains(now.Suspects, was.Primary) && !slices.Contains(was.Suspects, was.Primary)
+		if deposed || s.Nodes.At(was.Primary).Down || !s.IsMember(was.Primary) {
 			how = "in a failover from "
 		}
-		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven}.Loss())
+		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async}.Loss())
+	}
+	if now.Failure != "" && (was.Failure == "" || was.Primary != now.Primary) {
+		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot commit: " + now.Failure})
 	}
 	for _, x := range now.Replicas {
 		switch old, known := was.Replica(x.Node); {

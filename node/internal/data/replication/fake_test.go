@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -65,6 +66,7 @@ type fake struct {
 	diagnosis engine.Diagnosis
 	rule      state.CommitRule
 	flushed   engine.Position
+	vitals    state.Vitals
 }
 
 func (s *site) newFake(node string, role engine.Role) *fake {
@@ -77,12 +79,10 @@ func (s *site) newFake(node string, role engine.Role) *fake {
 		Instance: func(context.Context, *state.State, state.Instance) (activate.Instance, error) {
 			return activate.Instance{}, nil
 		},
+		Starts:  func(string) bool { return false },
 		Entrust: func(context.Context, string) error { return f.do("entrust") },
-		KeepStray: func(_ context.Context, _ state.InstanceSpec, dispensable bool) error {
-			if dispensable {
-				return f.do("save")
-			}
-			return f.do("must-save")
+		KeepStray: func(_ context.Context, _ state.InstanceSpec, worth Worth) error {
+			return f.do(map[Worth]string{Unacknowledged: "save", OtherHistory: "must-save", LostCommits: "save-lost"}[worth])
 		},
 	})
 	f.manager.ask = func(ctx context.Context, to string, _ time.Duration, q Question) (Answer, error) {
@@ -226,4 +226,17 @@ func (f *fake) Sample(context.Context) (engine.Sample, error) {
 		sample.Senders = map[string]engine.Sender{"id-n2": {Flushed: standby.flushed}}
 	}
 	return sample, nil
+}
+
+func (f *fake) Branch(unchecked uint32) error { return f.do(fmt.Sprint("branch-", unchecked)) }
+func (f *fake) Fork(string) error             { return f.do("fork") }
+
+func (f *fake) Inspect(context.Context) (state.ServerCopy, error) {
+	return state.ServerCopy{Lineage: f.lineage, Timeline: 1, End: uint64(f.flushed), Standby: f.role == engine.Replica}, f.read("inspect")
+}
+
+func (f *fake) Vitals(context.Context) state.Vitals {
+	f.site.mu.Lock()
+	defer f.site.mu.Unlock()
+	return f.vitals
 }

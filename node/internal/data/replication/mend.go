@@ -116,14 +116,24 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby engine.Se
 	if d.Remedy == engine.Demote {
 		return standby.Demote(rule)
 	}
-	if mereCopy := role == engine.Replica && d.Related; role != engine.NoData && !mereCopy && !r.trouble.saved {
+	if mereCopy := role == engine.Replica && d.Related && !d.HadMore; role != engine.NoData && !mereCopy && !r.trouble.saved {
 		server, _ := reconcile.ReplicatedServer(s, r.component)
-		if err := r.cfg.KeepStray(ctx, server.InstanceSpec, d.Related); err != nil {
+		if err := r.cfg.KeepStray(ctx, server.InstanceSpec, worthOf(d)); err != nil {
 			return err
 		}
 		r.trouble.saved = true
 	}
 	return r.copy(ctx, s, standby, lineage, d)
+}
+
+func worthOf(d engine.Diagnosis) Worth {
+	switch {
+	case d.HadMore:
+		return LostCommits
+	case d.Related:
+		return Unacknowledged
+	}
+	return OtherHistory
 }
 
 func (r *replica) checkRoom(ctx context.Context, standby engine.Server) error {

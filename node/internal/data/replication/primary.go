@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
@@ -24,6 +25,7 @@ type primary struct {
 	session *session
 	tasks   sync.WaitGroup // whatever may take long, so that a new rule never waits
 	marking sync.Mutex     // held while marks are proposed
+	falters atomic.Bool    // see watch
 }
 
 // session is what is known of one run of the server.
@@ -40,6 +42,7 @@ func (p *primary) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer p.disconnect()
+	p.tasks.Go(func() { p.watch(ctx) })
 	for complaint := ""; ctx.Err() == nil; {
 		s := p.cfg.Cluster.State()
 		all := s.Replication.At(p.component)
@@ -119,6 +122,9 @@ func (p *primary) observe(ctx context.Context, s *state.State) error {
 		if err := l.Reread(); err != nil { // a server that was starting may have missed a rule
 			return err
 		}
+	}
+	if p.falters.Load() && len(reconcile.Successors(s, p.component)) > 0 {
+		return nil // a stream that breaks now is the primary's fault, and must not cost it its successor
 	}
 	if file := l.Altered(); file != "" {
 		return p.repair(ctx, s, file)

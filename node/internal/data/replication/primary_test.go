@@ -98,12 +98,12 @@ func TestSwitchoverNeedsTheLastRecord(t *testing.T) {
 		arrange   func(*site)
 		successor string
 	}{
-		"the replica has it":         {func(*site) {}, "id-n2"},
-		"it lacks it":                {func(s *site) { s.n2.flushed-- }, ""},
-		"it has other data":          {func(s *site) { s.n2.lineage = "other" }, ""},
-		"its lineage is unreadable":  {func(s *site) { s.n2.failing = []string{"lineage"} }, ""},
-		"it does not answer":         {func(s *site) { s.n1.failing = []string{"ask-confirm"} }, ""},
-		"the shutdown was not clean": {func(s *site) { s.n1.failing = []string{"shutdown"} }, ""},
+		"the replica has it":             {func(*site) {}, "id-n2"},
+		"it lacks it":                    {func(s *site) { s.n2.flushed-- }, ""},
+		"it has other data":              {func(s *site) { s.n2.lineage = "other" }, ""},
+		"its lineage is unreadable":      {func(s *site) { s.n2.failing = []string{"lineage"} }, ""},
+		"it does not answer":             {func(s *site) { s.n1.failing = []string{"ask-confirm"} }, ""},
+		"unclean, and no replica is fit": {func(s *site) { s.n1.failing = []string{"shutdown"}; s.Sick("n2", "disk full") }, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)
@@ -111,11 +111,31 @@ func TestSwitchoverNeedsTheLastRecord(t *testing.T) {
 			old := s.Instance("pg")
 			s.Deploy(modeltest.ServerOn("n2", "replicas = 1"))
 			c.arrange(s)
-			if got := s.n1.manager.Successor(t.Context(), old, activate.Instance{}); got != c.successor {
+			if got, replaced := s.n1.manager.Successor(t.Context(), old, activate.Instance{}); got != c.successor || replaced {
 				t.Errorf("%s: successor %q, want %q", name, got, c.successor)
 			}
 		})
 	}
+}
+
+func TestDamagedPrimaryDoesNotMoveBySnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.Sync("n2")
+		old := s.Instance("pg")
+		s.Deploy(modeltest.ServerOn("n2", "replicas = 1"))
+		s.n1.failing = []string{"shutdown"}
+		time.AfterFunc(time.Minute, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.Decide()
+			s.Promote("n2")
+		})
+		if to, replaced := s.n1.manager.Successor(t.Context(), old, activate.Instance{}); to != "" || !replaced {
+			t.Errorf("successor %q, replaced: %v", to, replaced)
+		}
+	})
 }
 
 func TestPrimaryIsDemotedOnlyAfterItsHandOver(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
@@ -19,13 +20,14 @@ const (
 
 type questionKind string
 
-// A replica asks its primary all but the last.
+// A replica asks its primary all but the last two.
 const (
 	askOffer      questionKind = "offer"
 	askSize       questionKind = "size"
 	askCheckpoint questionKind = "checkpoint"
 	askSwitchover questionKind = "switchover" // get ready for one, and write a checkpoint
 	askConfirm    questionKind = "confirm"    // has the replica got the record of the shutdown?
+	askCopy       questionKind = "copy"       // how far do the node's data go? Managers may ask that, too.
 )
 
 // Call passes between the node of a primary and those of its replicas.
@@ -42,9 +44,10 @@ type Question struct {
 
 // Answer has the field that a Question asks for.
 type Answer struct {
-	Offer      engine.Offer    `json:"offer,omitzero"`
-	Size       int64           `json:"size,omitempty"`
-	Checkpoint engine.Position `json:"checkpoint,omitempty"`
+	Offer      engine.Offer     `json:"offer,omitzero"`
+	Size       int64            `json:"size,omitempty"`
+	Checkpoint engine.Position  `json:"checkpoint,omitempty"`
+	Copy       state.ServerCopy `json:"copy,omitzero"`
 }
 
 func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
@@ -59,7 +62,10 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 	if q.Kind == askConfirm {
 		primary, replica = replica, primary
 	}
-	all := s.Replication.At(q.Component)
+	all, exists := s.Replication.Get(q.Component)
+	if _, named := all.Replica(from); q.Kind == askCopy && exists && m.module(q.Component) != nil && (named || from == all.Primary || s.Nodes.At(from).Server) {
+		return m.inspect(ctx, q.Component)
+	}
 	if _, named := all.Replica(replica); !named || all.Primary != primary || m.module(q.Component) == nil {
 		return a, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has no replica of %.200q on %s", s.NodeName(replica), q.Component, s.NodeName(primary))}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +36,8 @@ type replica struct {
 
 	port    int // on which the standby has answered
 	problem string
-	due     time.Time // since when a promotion is
+	due     time.Time        // since when a promotion is
+	rivals  reconcile.Copies // as they were then
 	trouble trouble
 }
 
@@ -143,10 +143,7 @@ func (r *replica) stop(ctx context.Context) error {
 
 // keep does the next thing for a replica that State names.
 func (r *replica) keep(ctx context.Context, s *state.State) error {
-	promote, delay, due := reconcile.Promotion(s, r.component, r.cfg.Node)
-	if r.due = cmp.Or(r.due, time.Now()); !due {
-		r.due = time.Time{}
-	}
+	promote, delay, due := r.promotion(ctx, s)
 	if !r.task.runs && !due {
 		return r.stop(ctx)
 	}
@@ -164,10 +161,10 @@ func (r *replica) keep(ctx context.Context, s *state.State) error {
 	d := engine.Symptoms{Role: role, Rewound: r.trouble.rewound}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	switch {
-	case role != engine.Replica && me.Status != state.Async:
+	case role != engine.Replica && me.Status != state.Async, role == engine.NoData && me.Whole:
 		return r.withdraw(ctx, s)
 	case due && time.Since(r.due) >= delay:
-		return r.promote(ctx, s, standby, promote)
+		return r.promote(ctx, s, standby, role, promote)
 	case !r.task.runs, s.Replication.At(r.component).Promoting: // there is nothing to stream from yet
 		return nil
 	case role == engine.Replica && standby.CanFollow():
@@ -239,48 +236,6 @@ func (r *replica) withdraw(ctx context.Context, s *state.State) error {
 		return transient{err}
 	}
 	return nil
-}
-
-// promote ends the stream, and asks for the custody. If that is refused, a later pass streams again.
-func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Server, c state.Promote) error {
-	if err := standby.CheckPromotion(ctx); err != nil { // it stays in the record: the cause may pass, and no other copy may be left
-		return fmt.Errorf("its data cannot be promoted: %w", err)
-	}
-	if standby.Runs() {
-		r.reserve(ctx, s, r.component)
-		_, err := standby.Follow(ctx, engine.Upstream{Node: r.cfg.Node})
-		detached := func() bool {
-			replay, err := standby.Replay(ctx)
-			return err == nil && !replay.Streaming
-		}
-		if err != nil || !wait.Retry(ctx, time.Second, 10*time.Millisecond, detached) {
-			if err := r.stop(ctx); err != nil {
-				return err
-			}
-		}
-	}
-	if err := r.propose(ctx, c); err != nil {
-		return transient{err}
-	}
-	return nil
-}
-
-// reserve has a standby that is about to be promoted keep the WAL for the other nodes. Without it, they may need a clone.
-func (m *Manager) reserve(ctx context.Context, s *state.State, component string) {
-	if s.PolicyOf(component).Replicas == 0 {
-		return
-	}
-	m.locked(func() {
-		if r := m.replicas[component]; r != nil {
-			r.slotless = false
-		}
-	})
-	all := s.Replication.At(component)
-	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
-	err := withSenders(ctx, m.member(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
-	if err != nil {
-		m.cfg.Log.Info("keeping WAL for the other replicas", "server", component, "err", err)
-	}
 }
 
 // withSenders does brief work in a session of its own.

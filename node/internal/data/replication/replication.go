@@ -52,13 +52,25 @@ type Config struct {
 	Instance func(context.Context, *state.State, state.Instance) (activate.Instance, error)
 	// AwaitRoutes returns when connections of services follow a State.
 	AwaitRoutes func(context.Context, *state.State)
-	// KeepStray saves stopped data that have no custody as a stray snapshot. dispensable says that they have no acknowledged commit of their own.
-	KeepStray func(_ context.Context, _ state.InstanceSpec, dispensable bool) error
+	// Starts reports whether the agent is starting an instance now. A start has its own deadline.
+	Starts func(instance string) bool
+	// KeepStray saves stopped data that have no custody as a stray snapshot.
+	KeepStray func(context.Context, state.InstanceSpec, Worth) error
 	// Entrust gets the key of a component's snapshots. State keeps its readers, and so knows every node that has had the data.
 	Entrust func(_ context.Context, component string) error
 	// BeforeSwitchover is called on the primary's node while it still serves.
 	BeforeSwitchover func(context.Context, state.Instance)
 }
+
+// Worth says what data may have that are about to be replaced.
+type Worth int
+
+// Worths.
+const (
+	Unacknowledged Worth = iota // only commits that no client was told of
+	OtherHistory                // commits from before a restore or a take-over
+	LostCommits                 // acknowledged ones that the primary lacks
+)
 
 // Refusal says that a server asks for rights which this node does not give.
 type Refusal struct{ Reason error }

@@ -76,8 +76,9 @@ func (m *Manager) confirm(ctx context.Context, s *state.State, q Question) error
 	return l.AwaitShutdown(ctx, q.Shutdown)
 }
 
-// Successor returns the node that can have the data of a stopped primary without a snapshot; "" = none.
-func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.Instance) string {
+// Successor returns the node that can have the data of a stopped primary without a snapshot; "" = none. Data that were not shut down
+// cleanly may be damaged, so their primary is deposed if a replica can take its place. Then replaced is true.
+func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.Instance) (to string, replaced bool) {
 	q, unclean := m.shutdownOf(ctx, r.CustodyKey(), in)
 	var err error
 	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, busyPoll) {
@@ -85,21 +86,30 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 		to, target := state.SwitchoverTo(s, s.Instances.At(r.Key)), state.MovesTo(s, r.InstanceSpec)
 		_, named := s.Replication.At(r.CustodyKey()).Replica(target)
 		_, runs := reconcile.ReplicatedServer(s, r.CustodyKey())
-		switch held := s.Custody.At(r.CustodyKey()); {
+		all, held := s.Replication.At(r.CustodyKey()), s.Custody.At(r.CustodyKey())
+		keepsData := held.Wanted == "" && held.Next == "" && runs && !r.IsSaver()
+		canBeDeposed := s.Version >= state.DeposalVersion && target != "" && len(reconcile.Successors(s, r.CustodyKey())) > 0
+		switch {
+		case all.Primary != "" && all.Primary != m.cfg.Node:
+			return "", true
 		case to == m.cfg.Node:
-			return to
-		case held.Wanted != "" || held.Next != "" || !runs || r.IsSaver() || !named && !s.Nodes.At(target).Down:
-			return ""
+			return to, false
+		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
+			if all.Failure == "" {
+				_ = m.reportPrimary(ctx, s, r.CustodyKey(), "it was not shut down cleanly", "") // each round tries
+			}
+		case !keepsData || !named && !s.Nodes.At(target).Down:
+			return "", false
 		case unclean != nil || time.Since(began) > confirmPatience:
 			m.emit(api.EventReplica, r.CustodyKey(), "it moves to %s by a snapshot: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica there is not in sync")))
-			return ""
+			return "", false
 		case to != "":
 			if _, err = m.ask(ctx, to, requestTimeout/2, q); err == nil {
-				return to
+				return to, false
 			}
 		}
 	}
-	return ""
+	return "", false
 }
 
 // shutdownOf returns the question for the last record of a stopped primary.

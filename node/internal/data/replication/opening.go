@@ -1,0 +1,85 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// comparePause is the time between two surveys of a primary that waits for a replica.
+const comparePause = 250 * time.Millisecond
+
+// BeforeStart settles on which history a primary goes on. It fails if a replica has more than the data here. The caller holds Exclude.
+func (m *Manager) BeforeStart(ctx context.Context, component string, in activate.Instance) error {
+	s := m.cfg.Cluster.State()
+	all := s.Replication.At(component)
+	role, err := m.member(component).Role()
+	if err != nil || role == engine.NoData || s.Version < state.DeposalVersion || all.Primary != m.cfg.Node {
+		return nil //nolint:nilerr // the start says what is wrong with the data
+	}
+	if all.Behind {
+		return errors.New(all.Failure)
+	}
+	server, err := m.module(component).Server(ctx, in)
+	if err == nil && all.Forks {
+		err = server.Fork(fmt.Sprint(s.Cluster.ID, component, s.Custody.At(component).Timeline))
+	}
+	if err != nil || role != engine.Primary || server.Runs() {
+		return err
+	}
+	unchecked, err := m.compare(ctx, component, server)
+	if err != nil || unchecked == 0 && !all.Promoting { // an heir that has failed may have begun the next timeline
+		return err
+	}
+	return server.Branch(unchecked)
+}
+
+// compare returns when the stopped primary may open: with its timeline, if it has to leave that unchecked.
+func (m *Manager) compare(ctx context.Context, component string, server engine.Server) (unchecked uint32, _ error) {
+	if len(m.cfg.Cluster.State().Replication.At(component).Replicas) == 0 {
+		return 0, nil
+	}
+	own, err := server.Inspect(ctx)
+	if err != nil {
+		return 0, ctx.Err() // the start says what is wrong with the data
+	}
+	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, comparePause) {
+		s := m.cfg.Cluster.State()
+		all := s.Replication.At(component)
+		if all.Primary != m.cfg.Node {
+			return 0, errors.New("a replica has taken its place")
+		}
+		copies := m.Survey(ctx, component, toCompare(s, all, own), requestTimeout)
+		switch opening, ahead := reconcile.DecideOpening(s, component, own, copies, time.Since(began)); {
+		case opening == reconcile.Open:
+			return 0, nil
+		case opening == reconcile.OpenUnchecked:
+			m.emit(api.EventReplica, component, "after its crash it opens on a new timeline, because no replica in sync answers")
+			return own.Timeline, nil
+		case opening == reconcile.StandBack:
+			failure := fmt.Sprintf("its disk has lost WAL that the replica on %s has", s.NodeName(ahead))
+			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, component, failure, ahead))
+		case time.Since(began) > reconcile.ComparePatience && all.Failure == "":
+			_ = m.reportPrimary(ctx, s, component, reconcile.AwaitsComparison, "") // each round tries
+		}
+	}
+	return 0, ctx.Err()
+}
+
+// toCompare returns the replicas that are worth a question. One whose node is down delays the start, unless that must wait anyway.
+func toCompare(s *state.State, all state.Replication, own state.ServerCopy) (nodes []string) {
+	for _, x := range all.Replicas {
+		if !s.Nodes.At(x.Node).Down || x.HasAll() && !own.Clean {
+			nodes = append(nodes, x.Node)
+		}
+	}
+	return nodes
+}

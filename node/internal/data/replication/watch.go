@@ -1,0 +1,95 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+const (
+	// beat is the unit in which a primary's trouble is counted. A ticker drops the beats that fall into a pause of the machine.
+	beat = 500 * time.Millisecond
+	// A primary that serves is looked at every calmBeats. A look that takes stuckBeats waits for the disk.
+	calmBeats, stuckBeats = 4, 30
+	// reportPause is the least time between two equal reports. A node whose disk fails does not see them in its State.
+	reportPause = 10 * time.Second
+	// leastRoom is the free space below which a server's writes fail.
+	leastRoom = 1 << 20
+)
+
+// watch tells the log when the primary has failed, and when it serves again. It needs no disk for that.
+func (p *primary) watch(ctx context.Context) {
+	ticker := time.NewTicker(beat)
+	defer ticker.Stop()
+	var pulse reconcile.Pulse
+	var look chan state.Vitals // nil: none is under way
+	var failedAt time.Time
+	for beats := 0; ; {
+		var seen *state.Vitals
+		select {
+		case <-ctx.Done():
+			return
+		case v := <-look:
+			seen, look = &v, nil
+		case <-ticker.C:
+			beats++
+		}
+		s := p.cfg.Cluster.State()
+		all := s.Replication.At(p.component)
+		r, watched := reconcile.WatchedPrimary(s, p.component, p.cfg.Node)
+		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "")
+		switch {
+		case !watched || !matters || p.cfg.Booting() || p.cfg.Offline() || p.cfg.Starts(r.Key):
+			p.falters.Store(false)
+			beats = 0
+			continue
+		case seen != nil:
+			step := time.Duration(beats) * beat
+			if !pulse.Ails() && seen.Fault != "" { // it may have begun just now
+				step = 0
+			}
+			pulse, beats = pulse.After(*seen, step), 0
+		case look != nil && beats >= stuckBeats:
+			pulse = pulse.After(state.Vitals{Stall: "its disk does not answer"}, beat)
+		case look == nil && (pulse.Ails() || beats >= calmBeats):
+			result := make(chan state.Vitals, 1)
+			look = result
+			go func() { result <- p.vitals(ctx, r) }() // a disk may hold it for ever
+		}
+		p.falters.Store(pulse.Falters())
+		switch failure := pulse.Failure(s.PolicyOf(p.component)); {
+		case failure != "" && all.Failure == "" && time.Since(failedAt) > reportPause:
+			failedAt = time.Now()
+			if refused := new(state.ResultError); errors.As(p.reportPrimary(ctx, s, p.component, failure, ""), &refused) {
+				return // it has been replaced
+			}
+		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
+			_ = p.reportPrimary(ctx, s, p.component, "", "") // each look tries
+		}
+	}
+}
+
+func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
+	if space, err := disk.SpaceAt(p.cfg.StateDir(p.component)); err == nil && space.Size > 0 && space.Free < leastRoom {
+		return state.Vitals{Fault: "its disk is full"}
+	}
+	if r.Phase == state.Failed {
+		return state.Vitals{Fault: "its server does not start: " + r.Reason}
+	}
+	return p.member(p.component).Vitals(ctx)
+}
+
+// reportPrimary does not wait for the local State, which a failing disk holds up.
+func (m *Manager) reportPrimary(ctx context.Context, s *state.State, component, failure, ahead string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	res, err := m.cfg.Cluster.Propose(ctx, state.ReportPrimary{Component: component, Node: m.cfg.Node, Epoch: s.Custody.At(component).Epoch, Failure: failure, Ahead: ahead})
+	if err != nil {
+		return err
+	}
+	return res[0].Err()
+}
