@@ -34,7 +34,7 @@ func effectOf(cmd *cobra.Command) effect {
 		return effect{onSecret: true}
 	case "secret remove":
 		return effect{onSecret: true, destructive: true}
-	case "undeploy", "rollback", "restore", "gc":
+	case "undeploy", "rollback", "restore", "promote", "gc":
 		return effect{destructive: true, asks: true}
 	}
 	return effect{destructive: true}

@@ -116,6 +116,10 @@ var failoverFaults = map[string]func(*failoverRound){
 		r.strike(r.draw(r.except(r.primary))[0])
 		r.linger(fenceTime)
 	},
+	"server-hangs":        func(r *failoverRound) { r.signalServer("STOP"); r.outliveServer() },
+	"server-cannot-start": func(r *failoverRound) { r.wipe("global/pg_control", 0); r.signalServer("QUIT"); r.outliveServer() },
+	"lost-wal":            func(r *failoverRound) { r.loseWAL(); r.outliveServer() },
+	"promote":             func(r *failoverRound) { r.promote() },
 	"during-promotion": func(r *failoverRound) {
 		r.fell(r.primary)
 		heir := r.awaitHeir()

@@ -31,12 +31,17 @@ type ReplicaLag struct {
 // Promotion names the replica that takes the place of a lost primary.
 type Promotion struct {
 	Node string `json:"node"` // name
-	// Unproven says that it may lack commits, because the cluster was rebuilt since it was known to be in sync.
+	// Unproven says that it may lack commits: it is Lagging, or the cluster was rebuilt since it was known to be in sync.
 	Unproven bool `json:"unproven,omitempty"`
+	// Lagging says that commits did not wait for it.
+	Lagging bool `json:"lagging,omitempty"`
 }
 
 // Loss says what the promotion costs, for people.
 func (p Promotion) Loss() string {
+	if p.Lagging {
+		return "it may lack the newest commits"
+	}
 	if p.Unproven {
 		return "it may lack commits, if it fell behind just before the cluster was rebuilt"
 	}

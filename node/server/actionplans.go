@@ -119,7 +119,9 @@ func servicesOf(s *state.State, instances []string) string {
 func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (api.ActionPlan, error) {
 	req.System = systemOf(req.System)
 	n.awaitStart(ctx, req)
-	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) { return restorePlan(s, req) })
+	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
+		return restorePlan(n.withNomineeOf(ctx, s, req), req)
+	})
 }
 
 func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error) {

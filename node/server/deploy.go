@@ -58,6 +58,8 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 		return planRollback(s, system, req)
 	case kindRestore:
 		return planRestore(s, system, req)
+	case kindSwitchover:
+		return planSwitchover(s, system, req)
 	case state.KindRun:
 		return planRun(s, system, req)
 	case state.KindRestart, state.KindStop, state.KindStart, state.KindScale:

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -11,7 +13,7 @@ import (
 // A take-over of a server that replicates, or of a database in it, promotes a replica if it can.
 
 func apiPromotion(s *state.State, heir state.Replica) *api.Promotion {
-	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven}
+	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async}
 }
 
 func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.ActionPlan, error) {
@@ -26,6 +28,7 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, d.Holder.Name, lease.Term)
 	}
 	p.stepf("The replica becomes the primary, with all databases: %s.", promotion.Loss())
+	p.warnOfLoss(d)
 	if lease.MayRun {
 		p.warnf("%s may still answer clients on %s: switch that machine off if you can", r.Service, d.Holder.Name)
 	}
@@ -35,18 +38,76 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 	return p.ActionPlan, err
 }
 
+func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
+	if d.Heir.Unproven {
+		p.warnf("the services that use %s restart; what only other nodes have is kept as a stray snapshot when they are back", d.Instance.Service)
+	}
+}
+
+// surveyTimeout is how long a node may take to read to the end of its WAL.
+const surveyTimeout = 20 * time.Second
+
+// survey asks the nodes that may have data of a server how far those go. A former replica keeps them until isonomia gc.
+func (n *Server) survey(ctx context.Context, s *state.State, component string) reconcile.Copies {
+	var nodes []string
+	for id, node := range s.Nodes.Refs("") {
+		had := plan.Hosts(s, id, component) || s.Keys.At(component).ReadBy(id) && plan.TrustIn(ParseModel, s).Allows(id, component, plan.HoldReplica)
+		if had && !node.Down && id != s.Replication.At(component).Primary && s.Version >= state.DeposalVersion {
+			nodes = append(nodes, id)
+		}
+	}
+	return n.cfg.Agent.Replication.Survey(ctx, component, nodes, surveyTimeout)
+}
+
+// withNominees returns s with the best copy of each server whose primary is on a node that is given up, for a plan.
+func (n *Server) withNominees(ctx context.Context, s *state.State, givenUp func(component, node string) bool) *state.State {
+	for component, all := range s.Replication.All() {
+		if heir := state.Heir(s, component); givenUp(component, all.Primary) && (!heir.HasAll() || s.Nodes.At(heir.Node).Down) {
+			s = s.WithNominee(component, reconcile.Nominee(s, component, n.survey(ctx, s, component)))
+		}
+	}
+	return s
+}
+
+// nominate records an heir that only a plan has named, and returns it as the log has it.
+func (n *Server) nominate(ctx context.Context, component string, heir state.Replica) (state.Replica, error) {
+	all := n.fsm.State().Replication.At(component)
+	if logged, _ := all.Replica(heir.Node); !heir.Unproven || logged.Unproven {
+		return heir, nil
+	}
+	if err := n.Propose(ctx, state.Nominate{Component: component, Base: all.Revision, Node: heir.Node}); err != nil {
+		return heir, err
+	}
+	s, err := n.cfg.Replica.Read(ctx)
+	if err == nil {
+		heir, _ = s.Replication.At(component).Replica(heir.Node)
+	}
+	return heir, err
+}
+
+// promote gives custody to the heir of a plan. A primary whose node is up is deposed in the same entry.
 func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.RestorePlan, force bool) (out api.Restored, err error) {
-	lease, err := n.outwaitLease(ctx, d, force)
+	var lease reconcile.LeaseWait
+	if d.Holder.Down {
+		lease, err = n.outwaitLease(ctx, d, force)
+	}
+	if err == nil {
+		d.Heir, err = n.nominate(ctx, d.Instance.CustodyKey(), d.Heir)
+	}
 	if err != nil {
 		return out, err
 	}
 	cmd := d.Promote(lease)
-	if err := n.Propose(ctx, cmd); err != nil { // the replicas wait for the same lease, and one may have been first
+	cmds := []state.Command{cmd}
+	if all := n.fsm.State().Replication.At(cmd.Component); !d.Holder.Down && all.Primary == d.Holder.ID {
+		cmds = []state.Command{state.Depose{Component: cmd.Component, Base: all.Revision}, cmd}
+	}
+	if err := n.proposeTogether(ctx, cmds...); err != nil { // the replicas wait for the same lease, and one may have been first
 		now, unread := n.cfg.Replica.Read(ctx)
 		if unread != nil {
 			return out, err
 		}
-		if d.Heir, _ = s.Replication.At(cmd.Component).Replica(now.Replication.At(cmd.Component).Primary); d.Heir.Status != state.Sync {
+		if d.Heir, _ = s.Replication.At(cmd.Component).Replica(now.Replication.At(cmd.Component).Primary); !d.Heir.HasAll() {
 			return out, err
 		}
 	}

@@ -43,6 +43,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	had := plan.TrustIn(ParseModel, s).ReadableBy(node.ID)
+	s = n.withNominees(r.Context(), s, func(_, primary string) bool { return primary == node.ID })
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, had.Secrets...),
 		Data: had.Data, Certificates: had.Certificates,
 		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: exposedAPITokens(s, node)}
@@ -56,6 +57,14 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	}
 	if err := n.depose(r.Context(), node); err != nil {
 		return nil, err
+	}
+	for component, all := range s.Replication.All() {
+		if all.Primary != node.ID {
+			continue
+		}
+		if _, err := n.nominate(r.Context(), component, state.Heir(s, component)); err != nil {
+			return nil, err
+		}
 	}
 	if err := n.Propose(r.Context(), state.RemoveNode{ID: node.ID, At: time.Now().UTC()}); err != nil {
 		return nil, err

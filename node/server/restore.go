@@ -50,6 +50,7 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	if err != nil {
 		return api.Restored{}, err
 	}
+	s = n.withNomineeOf(ctx, s, req)
 	p, err := decideRestore(s, req)
 	if err != nil {
 		return api.Restored{}, err
@@ -66,6 +67,12 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 			return n.cfg.Agent.Restore(ctx, p.Instance, p.Source)
 		}
 	})
+}
+
+// withNomineeOf offers a take-over the best copy of a server whose node is down, before any snapshot.
+func (n *Server) withNomineeOf(ctx context.Context, s *state.State, req api.RestoreRequest) *state.State {
+	r, _ := reconcile.StateInstance(s, req.System, req.Service) // decideRestore refuses what is not there
+	return n.withNominees(ctx, s, func(component, node string) bool { return component == r.DataKey() && s.Nodes.At(node).Down })
 }
 
 // decideRestore returns the plan of a request, for the restore and for its dry run.

@@ -32,6 +32,12 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
+	return planMove(s, p, fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name))
+}
+
+// planMove returns the deployment of a plan that names a node.
+func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, error) {
+	system, name, to := p.Instance.System, p.Instance.Service, s.Nodes.At(p.Node)
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	m, diags := p.Compose(ParseModel, s, in)
 	if diags.HasErrors() {
@@ -42,7 +48,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 			Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
 	}
 	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Origin: in.Origin, Why: fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name)}), checkLoads(s, m.Instances, m.Returns)
+		Origin: in.Origin, Why: why}), checkLoads(s, m.Instances, m.Returns)
 }
 
 // restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
@@ -55,7 +61,7 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, p reconcile
 			return out, err
 		}
 	}
-	rep, err := n.beginRestore(ctx, r, snap, by)
+	rep, err := n.beginChange(ctx, restoreDeployment(n.fsm.State(), r, snap), by)
 	if err != nil {
 		return out, err
 	}
@@ -77,9 +83,8 @@ func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) ap
 	return api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
 }
 
-// beginRestore plans and deploys a restore. It retries if the plan has become stale.
-func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (rep api.DeployReply, err error) {
-	req := restoreDeployment(n.fsm.State(), r, snap)
+// beginChange plans and deploys a request. It retries if the plan has become stale.
+func (n *Server) beginChange(ctx context.Context, req api.PlanRequest, by string) (rep api.DeployReply, err error) {
 	for attempt := 1; ; attempt++ {
 		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {

@@ -260,6 +260,14 @@ func (n *Server) snapshotRoutes() []route.Route {
 		ID: "restore", Summary: "Restore a snapshot",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),
 	}, {
+		Pattern: "POST /v1/promote/plan", Right: access.See, Handler: handle(asked(n.previewPromotion)),
+		ID: "planPromote", Summary: "Show what a promotion would do",
+		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.ActionPlan](),
+	}, {
+		Pattern: "POST /v1/promote", Right: access.Deploy, Handler: handle(asked(n.postPromote)),
+		ID: "promote", Summary: "Give a PostgreSQL server another primary",
+		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.Promoted](),
+	}, {
 		Pattern: "GET /v1/snapshots/diff", Right: access.Deploy, Handler: handle(n.getDiff),
 		ID: "diffSnapshots", Summary: "Compare two snapshots",
 		Params: route.Params{systemParam, serviceParam, snapshotParam("from"), snapshotParam("to"), consistentParam},

@@ -65,14 +65,19 @@ func (n *Server) deleteToken(r *http.Request) (any, error) {
 // Propose proposes a command from any node, and returns its refusal as an error. It waits until this node's State
 // has the change, so that the next request to this node sees it.
 func (n *Server) Propose(ctx context.Context, c state.Command) error {
+	return n.proposeTogether(ctx, c)
+}
+
+// proposeTogether puts commands into one entry, and returns the result of the last.
+func (n *Server) proposeTogether(ctx context.Context, cmds ...state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
 	defer cancel()
-	res, err := n.fsm.Propose(ctx, c)
+	res, err := n.fsm.Propose(ctx, cmds...)
 	if err != nil {
 		return err
 	}
 	awaitIndex(ctx, n.fsm, res[0].Index)
-	return res[0].Err()
+	return res[len(res)-1].Err()
 }
 
 // awaitIndex gives this node's State a moment to reach an index. If it does not, the request has succeeded all the

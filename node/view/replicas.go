@@ -55,7 +55,9 @@ func replica(s *state.State, component string, x state.Replica, lags health.Lags
 		out.Condition = api.ConditionDegraded
 	case x.Status == state.Sync:
 		out.Condition = api.ConditionReady
-	case x.Unproven:
+	case x.Whole:
+		out.Reason = "it has every commit, and can still be promoted"
+	case x.Unproven && x.Status != state.Async:
 		out.Reason = "not checked since the cluster was rebuilt"
 	case lags != nil && out.Lag == nil:
 		out.Reason = "it does not stream yet"

@@ -1,0 +1,156 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// reconcile.PlanPromotion decides what isonomia promote does. This file shows that plan, and carries it out.
+
+// kindSwitchover is a request only: in State it is a deploy.
+const kindSwitchover = "switchover"
+
+func (n *Server) decidePromotion(ctx context.Context, req api.PromoteRequest) (*state.State, reconcile.PromotePlan, error) {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return s, reconcile.PromotePlan{}, err
+	}
+	var to state.Node
+	if req.To != "" {
+		if to, err = memberNamed(s, req.To); err != nil {
+			return s, reconcile.PromotePlan{}, err
+		}
+	}
+	r, err := refusalAsAPI(reconcile.ServerOf(s, systemOf(req.System), req.Service))
+	if err != nil {
+		return s, reconcile.PromotePlan{}, err
+	}
+	p, err := refusalAsAPI(reconcile.PlanPromotion(s, reconcile.PromoteRequest{System: r.System, Service: r.Service, To: to.ID}, n.survey(ctx, s, r.CustodyKey())))
+	return s, p, err
+}
+
+func (n *Server) previewPromotion(ctx context.Context, req api.PromoteRequest) (api.ActionPlan, error) {
+	s, d, err := n.decidePromotion(ctx, req)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	return promotePlan(s, d, req.Force)
+}
+
+func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.ActionPlan, error) {
+	r, to := d.Instance, s.NodeName(d.Node)
+	if d.By == reconcile.PromoteByFailover {
+		return promotionPlan(s, d.RestorePlan, force)
+	}
+	p := newActionPlan("Make %s the primary of %s", to, r.Service)
+	switch p.Promotion = apiPromotion(s, d.Heir); d.By {
+	case reconcile.PromoteBySwitchover:
+		c, err := planChange(s, switchoverRequest(s, d), nil)
+		p.stepf("%s streams from %s until it is in sync.", to, d.Holder.Name)
+		p.stepf("The primary shuts down, and %s is promoted. Open connections end, and new ones wait.", to)
+		p.Plans = append(p.Plans, apiPlan(s, c))
+		return p.ActionPlan, err
+	case reconcile.PromoteInPlace:
+		p.stepf("The primary opens with the data that it has, and waits for no replica.")
+		p.stepf("Each replica is saved as a stray snapshot once its node is up, and is cloned anew.")
+	default:
+		p.stepf("The primary on %s is deposed: it acknowledges no further commit, and its connections are reset.", d.Holder.Name)
+		p.stepf("The copy on %s becomes the primary, with all databases: %s.", to, p.Promotion.Loss())
+	}
+	p.warnOfLoss(d.RestorePlan)
+	return p.ActionPlan, nil
+}
+
+func switchoverRequest(s *state.State, d reconcile.PromotePlan) api.PlanRequest {
+	return api.PlanRequest{System: d.Instance.System, Kind: kindSwitchover, Services: []string{d.Instance.Service}, Node: s.NodeName(d.Node)}
+}
+
+// planSwitchover composes the newest intent again, with a server on the given node.
+func planSwitchover(s *state.State, system string, req api.PlanRequest) (change, error) {
+	r, err := refusalAsAPI(reconcile.ServerOf(s, system, cmp.Or(req.Services...)))
+	if err != nil {
+		return change{}, err
+	}
+	to, err := memberNamed(s, req.Node)
+	if err != nil {
+		return change{}, err
+	}
+	for _, o := range plan.ReplicaObstacles(ParseModel, s, r.CustodyKey()) {
+		if o.Node == to.ID {
+			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Name another node, or see isonomia members."}
+		}
+	}
+	return planMove(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, fmt.Sprintf("promote %s on %s", r.Service, to.Name))
+}
+
+func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out api.Promoted, err error) {
+	s, d, err := n.decidePromotion(ctx, req)
+	if err != nil {
+		return out, err
+	}
+	r := d.Instance
+	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *apiPromotion(s, d.Heir)}
+	if d.Heir.Unproven && !req.AcceptLoss {
+		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the copy of %s on %s is not promoted: %s", r.Service, out.Promotion.Node, out.Promotion.Loss()),
+			Hint: "See the plan again."}
+	}
+	switch d.By {
+	case reconcile.PromoteBySwitchover:
+		err = n.switchOver(ctx, s, d, access.Asker(ctx, req.By))
+	case reconcile.PromoteInPlace:
+		err = n.Propose(ctx, d.Promote(reconcile.LeaseWait{}))
+	default:
+		var done api.Restored
+		if done, err = n.promote(ctx, s, d.RestorePlan, req.Force); err == nil {
+			out.Promotion, out.MayRunOn = *done.Promotion, done.MayRunOn
+		}
+	}
+	if err != nil {
+		return out, err
+	}
+	return out, n.awaitPrimary(ctx, r, out.Promotion.Node)
+}
+
+func (n *Server) switchOver(ctx context.Context, s *state.State, d reconcile.PromotePlan, by string) error {
+	rep, err := n.beginChange(ctx, switchoverRequest(s, d), by)
+	if err != nil {
+		return err
+	}
+	in, _, err := n.awaitOutcome(ctx, d.Instance, rep)
+	if err == nil && in.Outcome != state.Settled {
+		err = &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the switchover of %s failed: %s", d.Instance.Service, cmp.Or(in.Reason, string(in.Outcome))),
+			Hint: fmt.Sprintf("See isonomia status --system %s.", d.Instance.System)}
+	}
+	return err
+}
+
+// awaitPrimary returns nil once a server is active on the named node.
+func (n *Server) awaitPrimary(ctx context.Context, server state.Instance, name string) error {
+	s, err := n.cfg.Replica.Read(ctx)
+	for ; err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
+		all := s.Replication.At(server.CustodyKey())
+		r, _ := reconcile.ReplicatedServer(s, server.CustodyKey())
+		why := all.Failure
+		switch here := r.Node == all.Primary; {
+		case s.NodeName(all.Primary) != name:
+			why = "the primary is on " + s.NodeName(all.Primary) + " now"
+		case s.Nodes.At(all.Primary).Down:
+			why = name + " is down"
+		case here && r.Phase == state.Active && !all.Promoting:
+			return nil
+		case here && r.Phase == state.Failed:
+			why = r.Reason
+		}
+		if why != "" {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s does not serve on %s: %s", server.Service, name, why), Hint: fmt.Sprintf("See isonomia status --system %s.", server.System)}
+		}
+	}
+	return err
+}
