@@ -135,6 +135,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	for _, part := range p.Parts {
 		reserveNumbers(t.s, part)
+		t.reload(part, &g)
 		g.Gone = append(g.Gone, part.Gone...)
 		for _, spec := range part.Added {
 			g.Added = append(g.Added, spec.Key)
@@ -168,6 +169,8 @@ func (t *tx) makeGeneration(p Pending) Result {
 		for _, key := range part.Retry {
 			if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed {
 				t.replan(r, "tried again")
+			} else if r.RefusesReload() {
+				t.setRefusal(r, "")
 			}
 		}
 		for _, o := range part.Order {
@@ -331,6 +334,9 @@ func (t *tx) retry(c Retry) Result {
 		if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed && r.System == c.System {
 			r.Retry, again = r.Retry+1, true
 			t.replan(r, "tried again")
+		} else if r.RefusesReload() && r.System == c.System {
+			again = true
+			t.setRefusal(r, "")
 		}
 	}
 	if in, ok := t.s.Intent(c.System, sys.Intent); ok && again {

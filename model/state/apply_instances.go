@@ -187,6 +187,10 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		t.setInstance(r)
 		return Verdict{}
 	}
+	if item.Phase == Reloaded {
+		t.reloaded(r, item)
+		return Verdict{}
+	}
 	if item.Phase == Called || item.Phase == Sleeping {
 		r.Called = item.Phase == Called
 		t.setInstance(r)
@@ -297,6 +301,8 @@ func reportFits(r Instance, item Report) bool {
 		return r.Phase == Starting && item.Claim == r.Claim
 	case Proven:
 		return r.Phase == Active && r.Trial && item.Claim == r.Claim
+	case Reloaded:
+		return r.Phase == Active && r.Reloading != nil && item.Generation == r.Reloading.Generation && item.Claim == r.Claim
 	case Stopped:
 		return r.Phase == Stopping && item.Claim == r.Claim
 	case Called, Freed:
@@ -326,6 +332,9 @@ func openGeneration(s *State, system string) {
 		if s.HasInstanceIn(system, phase, func(r Instance) bool { return !r.Obsolete && r.First > known && r.Run.Ended != Failed }) {
 			return
 		}
+	}
+	if s.HasInstanceIn(system, Active, func(r Instance) bool { return r.AwaitsReload() && r.Reloading.Generation > known }) {
+		return // a bad value must stop nothing
 	}
 	g.Opened = true
 	s.Gens = s.Gens.Set(SystemKey(system, g.Number), g)

@@ -210,6 +210,8 @@ type Part struct {
 	Schemas   map[string]Schema      `cbor:"30,keyasint,omitempty"` // see Intent
 	// Rewires count since Version 9.
 	Rewires []Rewire `cbor:"50,keyasint,omitempty" json:",omitempty"`
+	// Reloads count since Version 13.
+	Reloads []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 	// If any part has IngressChanges, the Ingresses of all parts replace those of the system. Since Version 9.
@@ -278,6 +280,8 @@ type Report struct {
 	Unloadable bool `cbor:"10,keyasint,omitempty"`
 	// Switchover stands in a report of Saved for the snapshot: it is the node of SwitchoverTo. Since Version 10.
 	Switchover string `cbor:"11,keyasint,omitempty"`
+	// Generation is the Reloading.Generation that a report of Reloaded answers. Since Version 13.
+	Generation uint64 `cbor:"60,keyasint,omitempty" json:",omitempty"`
 }
 
 // Finish gives an intent its outcome.

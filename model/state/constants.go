@@ -185,6 +185,9 @@ const DeposalVersion = 13
 // maxFailure bounds the bytes of Replication.Failure.
 const maxFailure = 512
 
+// ReloadVersion is the first version in which a generation changes the settings of an instance that stays.
+const ReloadVersion = 13
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

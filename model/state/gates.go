@@ -203,6 +203,9 @@ func CanSettle(s *State, system string) string {
 		if !r.Obsolete && r.Halted != "" {
 			return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))
 		}
+		if r.AwaitsReload() {
+			return fmt.Sprintf("%s on %s has to reload its settings", r.Service, s.NodeName(r.Node))
+		}
 		if !r.Obsolete && r.Phase == Active {
 			return fmt.Sprintf("%s on %s has to prove itself", r.Service, s.NodeName(r.Node))
 		}

@@ -276,9 +276,11 @@ type Generation struct {
 	Digest string    `cbor:"12,keyasint"` // of the manifest
 	// Ingress says how its ingresses differ from those of its base. Since Version 9.
 	Ingress []IngressChange `cbor:"13,keyasint,omitempty" json:",omitempty"`
+	// Reloaded has the settings that it has replaced under the same key: see SpecAt. Since Version 13.
+	Reloaded []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
 }
 
-// InstanceSpec is the decided part of an instance: it never changes under the same key.
+// InstanceSpec is the decided part of an instance. What is in its key never changes, except by a Reload.
 type InstanceSpec struct {
 	Key       string   `cbor:"1,keyasint" json:",omitempty"` // InstanceKey(Node, id)
 	System    string   `cbor:"2,keyasint" json:",omitempty"`
@@ -464,6 +466,8 @@ type Instance struct {
 	// ServedIn is the generation in which its node went down while it was serving; 0 once it is active again or has
 	// ended. Since Version 6.
 	ServedIn uint64 `cbor:"45,keyasint,omitempty" json:",omitempty"`
+	// Reloading is nil unless its settings have changed, and its node has not confirmed them. Since Version 13.
+	Reloading *Reloading `cbor:"60,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".
@@ -491,6 +495,8 @@ const (
 
 	// Proven is only reported, never stored: an active instance has passed its trial, and stays Active.
 	Proven Phase = "proven"
+	// Reloaded is only reported: an active instance has its new settings, or refuses them if the report has a reason.
+	Reloaded Phase = "reloaded"
 
 	// Sleeping is the phase of a stopped on-demand instance. As a report it means that no client waits for the instance any more.
 	Sleeping Phase = "sleeping"
@@ -660,7 +666,7 @@ func (s *State) refsUnder(prefix string) iter.Seq[*Instance] {
 // UnsettledKey returns the instance's key in the Unsettled index, by system and phase. It is "" for an instance of the
 // newest generation that serves, rests or is done. That is the usual case.
 func (r Instance) UnsettledKey() string {
-	if !r.Obsolete && (r.Serves() && r.Halted == "" || r.Rests() || r.Phase == Done) {
+	if !r.Obsolete && (r.Serves() && r.Halted == "" && !r.AwaitsReload() || r.Rests() || r.Phase == Done) {
 		return ""
 	}
 	return unsettledPrefix(r.System, r.Phase) + r.Key
