@@ -118,6 +118,12 @@ type OutputReader interface {
 	Output(ctx context.Context, in Instance) ([]string, error)
 }
 
+// Reloader is a module whose instances can change settings while they run.
+type Reloader interface {
+	// Reload returns once the running instance has in.Settings. After an error it may have some of them.
+	Reload(ctx context.Context, in Instance) error
+}
+
 // Replicator is a module whose servers can have replicas. Its instances are the primaries. See types.Type.Replicates.
 type Replicator interface {
 	// Member returns the server in a state directory.

@@ -38,6 +38,7 @@ var _ interface {
 	activate.HealthChecker
 	activate.Lister
 	activate.OutputReader
+	activate.Reloader
 	activate.SettingsFiller
 	activate.ShellProvider
 } = (*Module)(nil)

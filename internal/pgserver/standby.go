@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 const (
@@ -26,6 +27,7 @@ const (
 	copyModule    = Type + "-copy"
 
 	passwordFile = "pgpass"
+	launchFile   = "launch" // see launchNote
 	standbyPort  = "main"
 	// streamTimeout ends a silent stream on both sides. The proxy between them may keep a dead connection open for minutes.
 	streamTimeout = "10s"
@@ -34,7 +36,8 @@ const (
 // Standby is a server in the role of a replica.
 type Standby struct {
 	Server
-	m *Module
+	m     *Module
+	fixed map[string]string // the settings that it cannot reload
 }
 
 // standbyInstance returns what the keeper knows of the standby of an instance's state. It needs no lease.
@@ -48,7 +51,11 @@ func standbyInstance(in activate.Instance) activate.Instance {
 // Standby returns the standby for a server's instance, which is described as if it were on this node. It changes nothing.
 func (m *Module) Standby(ctx context.Context, in activate.Instance) (Standby, error) {
 	s, err := Open(ctx, standbyInstance(in))
-	return Standby{s, m}, err
+	fixed := types.NeedRestart(in.WrittenSettings())
+	for name := range fixed {
+		fixed[name] = in.Settings[name] // a secret may get another value
+	}
+	return Standby{s, m, fixed}, err
 }
 
 var _ activate.Replicator = (*Module)(nil)
@@ -137,22 +144,38 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 	if err != nil {
 		return 0, err
 	}
-	// A later agent sees by the number of the attempt whether the standby runs with these settings.
-	s.In.Attempt = int(crc32.ChecksumIEEE(fmt.Append(nil, s.In.Settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)) >> 1)
+	s.In.Attempt = s.checksum(s.In.Settings) // so a later agent sees whether the standby was launched with these settings
 	r, launched, err := s.m.standbys.Launched(ctx, s.In)
 	switch {
 	case err != nil:
 	case launched && r.Exit != nil && !r.Exit.Stopped:
 		output, _ := s.m.standbys.Output(ctx, s.In) // the error is of use without it
 		err = cmp.Or[error](s.Stop(ctx), &activate.ExitedError{Exit: *r.Exit, Output: output})
-	case launched && r.Exit == nil && r.Attempt == s.In.Attempt:
+	case launched && r.Exit == nil && s.canReload(r.Attempt):
 		err = s.reconfigure(role)
 	default:
 		if err = s.launch(ctx, role); err == nil {
 			r, _, err = s.m.standbys.Launched(ctx, s.In)
 		}
 	}
+	if err == nil {
+		_ = s.WriteConf(launchFile, s.launchNote(r.Attempt)) // without it, the next change of a setting restarts the standby
+	}
 	return r.Ports[standbyPort], s.explainFull(err)
+}
+
+// checksum covers settings, and all else that a standby is launched with.
+func (s Standby) checksum(settings map[string]string) int {
+	return int(crc32.ChecksumIEEE(fmt.Append(nil, settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)) >> 1)
+}
+
+// launchNote ties an attempt to what it cannot reload. The attempt's own number cannot say that: earlier releases have launched standbys.
+func (s Standby) launchNote(attempt int) string { return fmt.Sprintln(attempt, s.checksum(s.fixed)) }
+
+// canReload reports whether the standby that runs as an attempt needs no restart for the instance's settings.
+func (s Standby) canReload(attempt int) bool {
+	note, _ := os.ReadFile(s.Conf(launchFile)) // a missing one differs
+	return attempt == s.In.Attempt || string(note) == s.launchNote(attempt)
 }
 
 func (s Standby) reconfigure(role Settings) error {
