@@ -176,11 +176,19 @@ func (c *Cluster) Advance(r state.Instance) {
 		report(state.Active)
 	case r.Phase == state.Active && r.Trial && !r.Obsolete:
 		report(state.Proven)
+	case r.AwaitsReload() && !r.RefusesReload():
+		c.Reloaded(r, "")
 	case r.Phase == state.Active && (r.Obsolete || r.Halted != ""):
 		claim(state.Stopping)
 	case r.Phase == state.Stopping:
 		report(state.Stopped)
 	}
+}
+
+// Reloaded reports that an instance has its new settings, or why it refuses them.
+func (c *Cluster) Reloaded(r state.Instance, refusal string) state.Verdict {
+	item := state.Report{Instance: r.Key, Phase: state.Reloaded, Claim: r.Claim, Generation: r.Reloading.Generation, Reason: refusal}
+	return c.Apply(state.Reports{Node: r.Node, Epoch: c.S.Nodes.At(r.Node).Epoch, Items: []state.Report{item}})[0].Verdicts[0]
 }
 
 // Ports says the numbers of the newest generation: service@node=number, in order.

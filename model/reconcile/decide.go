@@ -322,7 +322,7 @@ func (d *decision) system(name string) {
 }
 
 // failed returns the instances that failed on a node that is up, in key order. They belong to the newest generation, or
-// are obsolete and failed to save a state that it needs.
+// are obsolete and failed to save a state that it needs. Those that refuse their settings come last.
 func (d *decision) failed(system string) []state.Instance {
 	var instances []state.Instance
 	for _, r := range d.s.InstancesIn(system, state.Failed) {
@@ -334,7 +334,12 @@ func (d *decision) failed(system string) []state.Instance {
 			instances = append(instances, r)
 		}
 	}
-	return instances
+	return append(instances, slices.DeleteFunc(d.reloading(system), func(r state.Instance) bool { return !r.RefusesReload() })...)
+}
+
+// reloading returns the instances that lack their settings.
+func (d *decision) reloading(system string) []state.Instance {
+	return slices.DeleteFunc(d.s.InstancesIn(system, state.Active), func(r state.Instance) bool { return !r.AwaitsReload() })
 }
 
 // SickPatience is how long a deployment waits for a sick node to prepare its instances before it is rolled back.
@@ -348,7 +353,7 @@ func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 	if !d.anySick() {
 		return false
 	}
-	for _, r := range d.s.InstancesIn(sys.Name, state.Planned) {
+	for _, r := range append(d.s.InstancesIn(sys.Name, state.Planned), d.reloading(sys.Name)...) {
 		n := d.s.Nodes.At(r.Node)
 		if r.Obsolete || r.Halted != "" || n.Sick == "" || n.Down {
 			continue
@@ -373,7 +378,8 @@ func (d *decision) anySick() bool {
 
 func (d *decision) failure(sys state.System, in state.Intent, failed []state.Instance) {
 	r := failed[0]
-	why := fmt.Sprintf("%s on %s: %s", r.Service, d.s.NodeName(r.Node), r.Reason)
+	reason, _ := r.Failure()
+	why := fmt.Sprintf("%s on %s: %s", r.Service, d.s.NodeName(r.Node), reason)
 	if in.Kind == state.KindAuto || sys.Settled == in.Number {
 		d.retry(sys, in, failed, why) // there is nothing better to go back to
 		return

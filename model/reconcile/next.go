@@ -109,6 +109,7 @@ const (
 	StepSleep   StepKind = "sleep"   // unless somebody calls it now: claim stopping, stop, report stopped
 	StepCall    StepKind = "call"    // report whether somebody waits for an instance that sleeps
 	StepTake    StepKind = "take"    // claim starting, take custody of the restored state of a job, and have it sleep without a run
+	StepReload  StepKind = "reload"  // give an active instance its new settings, start it if it does not run, report reloaded
 	StepArm     StepKind = "arm"     // have the keeper start an instance that sleeps when somebody calls it
 )
 
@@ -259,6 +260,8 @@ func (t *turn) inst(r state.Instance) {
 		case t.stop(r):
 		case r.Trial && !r.Obsolete && t.onTrial(r):
 		case t.rest(r):
+		case r.AwaitsReload() && !r.RefusesReload() && t.mayRun(r) && !t.leftover.meet(r):
+			t.add(Step{Kind: StepReload, Instance: r.Key, Reason: "its settings changed"})
 		case t.own.Processes[r.Key].Running:
 			t.unwell(r)
 			t.worn(r)

@@ -22,6 +22,9 @@ func ReplicatedServer(s *state.State, component string) (server state.Instance, 
 		}
 		runs = runs || r.Phase.Alive() || !r.Obsolete && r.Halted == ""
 	}
+	if server.Reloading != nil { // a standby must not start with a value that the primary may refuse
+		server.Spec.Settings = server.Reloading.Accepted
+	}
 	return server, runs
 }
 

@@ -202,7 +202,7 @@ func (o *own) cancelObsolete(s *state.State) {
 	defer o.mu.Unlock()
 	for key, r := range o.running {
 		switch r.kind {
-		case reconcile.StepStart, reconcile.StepRepair, reconcile.StepRestore, reconcile.StepPrepare:
+		case reconcile.StepStart, reconcile.StepRepair, reconcile.StepReload, reconcile.StepRestore, reconcile.StepPrepare:
 		default:
 			continue
 		}

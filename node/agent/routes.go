@@ -34,7 +34,7 @@ func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.St
 		a.followRoutes(ctx, s)
 	}
 	switch st.Kind {
-	case reconcile.StepStart, reconcile.StepRepair, reconcile.StepArm, reconcile.StepStop, reconcile.StepSave:
+	case reconcile.StepStart, reconcile.StepRepair, reconcile.StepReload, reconcile.StepArm, reconcile.StepStop, reconcile.StepSave:
 		if a.cfg.Routes != nil {
 			a.cfg.Routes.Await(ctx, s)
 		}

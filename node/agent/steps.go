@@ -41,6 +41,8 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Failed, Claim: r.Claim})
 	case reconcile.StepRepair:
 		a.repair(ctx, s, r)
+	case reconcile.StepReload:
+		a.reload(ctx, s, r)
 	case reconcile.StepProve:
 		a.prove(ctx, s, r)
 	case reconcile.StepRestart:
@@ -120,6 +122,9 @@ func isOver(r state.Instance, err error) bool {
 
 // repair restarts a dead instance in place. It writes nothing to the log, where the instance stays active.
 func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
+	if r.RefusesReload() { // the rollback may be stuck
+		r.Spec.Settings = r.Reloading.Accepted
+	}
 	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil && !isOver(r, err) {
 		a.startFailed(ctx, r, err)
 		return

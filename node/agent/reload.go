@@ -1,0 +1,37 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// reload gives an active instance its new settings, and reports how that went. One whose process is gone is started with them: they
+// may be what it needs to run again.
+func (a *Agent) reload(ctx context.Context, s *state.State, r state.Instance) {
+	hooks := []hook{{"read secrets", a.instances.readSecrets}}
+	if !a.own.process(r.Key).Running {
+		hooks = append(append(hooks, hook{"check", a.instances.check}), a.startHooks()...)
+	}
+	report := state.Report{Instance: r.Key, Phase: state.Reloaded, Claim: r.Claim, Generation: r.Reloading.Generation}
+	switch err := a.runHooks(ctx, append(hooks, hook{"reload", a.instances.reload}), s, r); {
+	case err == nil:
+		a.cfg.emit("reloaded", r.InstanceSpec, "it has the settings of generation %d", report.Generation)
+	case ctx.Err() != nil || !a.mayRun(r):
+		return // no fault of the settings
+	default:
+		report.Reason = a.instances.withoutSecrets(s, r.InstanceSpec, err.Error())
+		a.cfg.emit("reload-failed", r.InstanceSpec, "%s", report.Reason)
+	}
+	a.report(ctx, r, report)
+}
+
+func (i *instances) reload(ctx context.Context, s *state.State, r state.Instance) error {
+	m, able := modulesWith[activate.Reloader](i.modules)[r.Spec.Type]
+	if !able {
+		return fmt.Errorf("type %q: its services cannot reload settings", r.Spec.Type)
+	}
+	return i.asPrimary(r.InstanceSpec, func() error { return m.Reload(ctx, i.of(s, r.InstanceSpec, r.Claim)) })
+}
