@@ -395,6 +395,9 @@ func copyMode(typ string) state.CopyMode {
 // key returns the key of an instance. An instance that is already in State keeps its key, even if an earlier release
 // computed keys differently. So an upgrade of Isonomia restarts nothing.
 func (c *composer) key(r state.InstanceSpec) string {
+	if key := c.reloadingKey(r); key != "" {
+		return key
+	}
 	id := instanceID(r)
 	key := state.InstanceKey(r.Node, id)
 	if c.in.State.Instances.Has(key) {

@@ -24,6 +24,9 @@ func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservatio
 		if r.Network != nil {
 			parts = append(parts, r.Network)
 		}
+		if wasReloaded(r) {
+			parts = append(parts, instanceID(r))
+		}
 		_ = enc.Encode(parts) // writing to a hash does not fail
 	}
 	keys := make([]string, len(reserved))

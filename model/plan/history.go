@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ChangesOf returns the instances that a generation added, removed, replaced and moved. The reasons name attributes,
+// ChangesOf returns the instances that a generation added, removed, replaced, moved and reloaded. The reasons name attributes,
 // without the values of commands, variables, files and settings. ok is false if its base is no longer kept.
 func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 	if slices.ContainsFunc(slices.Concat(g.Added, g.Gone), func(key string) bool { return !s.Specs.Has(key) }) {
@@ -15,17 +15,23 @@ func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 	}
 	gone := map[string][]*state.InstanceSpec{}
 	for _, key := range g.Gone {
-		old := s.Specs.Ref(key)
-		gone[old.Service] = append(gone[old.Service], old)
+		old, _ := s.SpecAt(key, g.Base)
+		gone[old.Service] = append(gone[old.Service], &old)
 	}
 	refilled := map[state.Slot]bool{}
 	for _, key := range g.Added {
 		refilled[s.Specs.Ref(key).Slot()] = true
 	}
 	for _, key := range g.Added {
-		r := s.Specs.At(key)
+		r, _ := s.SpecAt(key, g.Number)
 		old, _ := takePair(gone, r, refilled)
 		changes = append(changes, pastChange(s, old, r))
+	}
+	for _, was := range g.Reloaded {
+		if r, kept := s.SpecAt(was.Instance, g.Number); kept && !slices.Contains(g.Added, r.Key) {
+			old, _ := s.SpecAt(r.Key, g.Base)
+			changes = append(changes, reloadChange(old, r))
+		}
 	}
 	for _, service := range state.SortedKeys(gone) {
 		for _, old := range gone[service] {

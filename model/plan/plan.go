@@ -24,7 +24,7 @@ const (
 	ActMove    Action = "move"
 	ActRetry   Action = "retry"
 	ActKeep    Action = "keep"   // only in a forecast
-	ActChange  Action = "change" // it keeps running, with another OnDemand
+	ActChange  Action = "change" // it keeps running
 )
 
 // Change is one instance's line in a plan, with the reasons for it.
@@ -73,13 +73,14 @@ type Plan struct {
 	// Ingresses replace those of the system if there are IngressChanges.
 	Ingresses      []state.Ingress
 	IngressChanges []state.IngressChange
+	Reloads        []state.Reload
 }
 
 // Empty reports whether the plan changes nothing.
 func (p Plan) Empty() bool { return p.keepsServices() && len(p.IngressChanges) == 0 }
 
 func (p Plan) keepsServices() bool {
-	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
+	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reloads)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
 // specs has the instances of a generation by their keys. Its values must not be changed.
@@ -137,9 +138,9 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 
 // keep records what changes for an instance that is in both generations.
 func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
-	if old.Phase == state.Failed {
+	if why, failed := old.Failure(); failed {
 		p.Retry = append(p.Retry, r.Key)
-		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + old.Reason}})
+		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + why}})
 	}
 	if !slices.Equal(old.After, r.After) {
 		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After})
@@ -154,6 +155,7 @@ func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 		p.stopRule(old.Update, r)
 	}
 	p.rewire(old.InstanceSpec, r)
+	p.reload(old.InstanceSpec, r)
 }
 
 // tellMoves returns a warning if more states move than the budget of moves allows at once.
@@ -346,7 +348,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 			add("its version changed to %s", y.Settings[k])
 			continue
 		}
-		add("setting %s changed", k)
+		out = append(out, describeSetting(a, b, k))
 	}
 	for _, k := range changedKeys(x.Secrets, y.Secrets) {
 		add("secret %s changed", k)
@@ -584,6 +586,10 @@ func (s *splitter) changes(p Plan) {
 	for _, w := range p.Rewires {
 		s.room(encodedSize(w))
 		s.cur.Rewires = append(s.cur.Rewires, w)
+	}
+	for _, r := range p.Reloads {
+		s.room(encodedSize(r))
+		s.cur.Reloads = append(s.cur.Reloads, r)
 	}
 	for _, r := range p.Release {
 		s.room(len(r.Key()) + 4)

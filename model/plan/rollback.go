@@ -89,7 +89,7 @@ func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpe
 	specs = []state.InstanceSpec{}
 	keys, complete := s.Manifest(in.System, in.Last)
 	for _, k := range keys {
-		r, have := s.Specs.Get(k)
+		r, have := s.SpecAt(k, in.Last)
 		complete = complete && have
 		specs = append(specs, r)
 	}
