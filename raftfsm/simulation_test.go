@@ -578,12 +578,13 @@ func (s *sim) perform(n *simNode, b simStep) {
 	s.takeData(n, r, b.step.Kind)
 	var snap *state.Snapshot
 	var switchover string
+	var generation uint64
 	report := func(phase state.Phase, reason string) {
 		if s.rng.IntN(12) == 0 || !n.up {
 			s.note("%s: report %s of %s was lost", n.id, phase, r.Key)
 			return
 		}
-		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap, Switchover: switchover,
+		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap, Switchover: switchover, Generation: generation,
 			Unloadable: phase == state.Failed && s.rejects(st.Custody.At(r.CustodyKey()))}}})
 		s.note("%s: report %s of %s: %+v", n.id, phase, b.step.Instance, res)
 	}
@@ -599,6 +600,11 @@ func (s *sim) perform(n *simNode, b simStep) {
 		}
 		if !s.awaitsReplica(st, r) {
 			report(state.Prepared, "")
+		}
+	case reconcile.StepReload:
+		if r.Reloading != nil {
+			generation = r.Reloading.Generation
+			report(state.Reloaded, map[string]string{badValue: "invalid value"}[r.Spec.Settings["work_mem"]])
 		}
 	case reconcile.StepProve:
 		report(state.Proven, "")

@@ -82,7 +82,7 @@ func TestServerGoesBackAndForth_Long(t *testing.T) {
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
 	awaitChains(t, n, 1)
 	early := timeBefore(t, n, "DELETE FROM item WHERE id > 10")
-	deployed(t, n.DeployDir(carriedModel(t, carrierService(`settings = { work_mem = "7MB" }`)+carriedClient)))
+	deployed(t, n.DeployDir(carriedModel(t, carrierService(`settings = { max_connections = 50 }`)+carriedClient)))
 	addItem(t, n, 10)
 	afterLastCommit := time.Now()
 	cliSays(t, n, true, "as it was at", "restore", "postgres", "--at", early, "--yes")

@@ -25,22 +25,50 @@ func awaitReplica(t *testing.T, c *Cluster, n *Node) {
 	})
 }
 
-// TestPostgreSQLReplica_Long moves a server to its replica, and cuts the power there. Only the first replica is a clone.
+// awaitWorkMem awaits a value of that setting at the client's URL in a variable, and returns when that server started.
+func awaitWorkMem(t *testing.T, n *Node, variable, want string) (started string) {
+	t.Helper()
+	Await(t, "work_mem at "+variable, smokeTimeout, func() error {
+		r := cli(t, n, "exec", "client", "--", "sh", "-c", `psql "$`+variable+`" -XAtc "SELECT current_setting('work_mem'), pg_postmaster_start_time()"`)
+		var has bool
+		if started, has = strings.CutPrefix(r.Stdout, want+"|"); !has {
+			return fmt.Errorf("want %s: %+v", want, r)
+		}
+		return nil
+	})
+	return started
+}
+
+// TestPostgreSQLReplica_Long reloads a server, moves it to its replica, and cuts the power there. Only the first replica is a clone.
 func TestPostgreSQLReplica_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	c := real(t, 3)
 	first, second := c.Node(1), c.Node(2)
 	c.AwaitVoters(3)
 	deployed(t, cli(t, first, "drain", c.Node(0).Name, "--yes")) // so that it gets no replica
+	settings := ""
 	deploy := func(primary *Node) {
 		t.Helper()
-		deployed(t, first.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate { take_over = \"1s\" }")+carriedClient+
+		deployed(t, first.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate { take_over = \"1s\" }\n"+settings)+carriedClient+
 			fmt.Sprintf("distribution {\n  pin = { postgres = [%q], client = [%q] }\n}\n", primary.Name, first.Name))))
 	}
 	deploy(first)
 	awaitReplica(t, c, second)
 	addItem(t, first, 1000)
 	awaitReads(t, second, 1001)
+	starts := func(workMem string) string {
+		t.Helper()
+		return awaitWorkMem(t, first, "URL", workMem) + awaitWorkMem(t, first, "READ_URL", workMem)
+	}
+	before := starts("4MB")
+	settings = `settings = { work_mem = "7MB" }`
+	deploy(first)
+	reloaded := starts("7MB")
+	deployed(t, cli(t, first, "rollback", "--yes"))
+	if back := starts("4MB"); reloaded != before || back != before {
+		t.Errorf("the primary and the replica started at\n%sthen at\n%sand at\n%s", before, reloaded, back)
+	}
+	deploy(first)
 	deploy(second)
 	addItem(t, first, 1001)
 	awaitReplica(t, c, first)
@@ -48,6 +76,7 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 	second.PowerOff()
 	addItem(t, first, 1003)
 	awaitReads(t, first, 1004) // the primary, for lack of a replica
+	awaitWorkMem(t, first, "URL", "7MB")
 	second.Revive()
 	awaitReplica(t, c, first) // the pin brings the primary back, once its node is in sync
 	addItem(t, first, 1004)

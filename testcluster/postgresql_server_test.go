@@ -98,6 +98,11 @@ func TestPostgreSQLServer_Long(t *testing.T) {
 	if got, err := clientSQL(t, n, "SHOW work_mem"); got != "7MB" {
 		t.Errorf("work_mem is %q: %v", got, err)
 	}
+	if r := cli(t, n, "logs", "postgres"); strings.Contains(r.Stdout, "fast shutdown") {
+		t.Errorf("a restart for a setting that can be reloaded: %+v", r)
+	}
+	tuned = carrierService(`settings = { work_mem = "7MB", max_connections = 50 }`)
+	deployed(t, n.DeployDir(carriedModel(t, tuned+carriedClient)))
 	if r := cli(t, n, "logs", "postgres"); !strings.Contains(r.Stdout, "fast shutdown") {
 		t.Errorf("logs: %+v", r)
 	}
