@@ -93,24 +93,21 @@ func TestPostgreSQLServer_Long(t *testing.T) {
 	if r.Code == 0 || !strings.Contains(r.Stdout+r.Stderr, `invalid value for parameter "work_mem"`) || where(t, c, "postgres").Since != before.Since {
 		t.Fatalf("a bad setting: %+v", r)
 	}
-	tuned := carrierService(`settings = { work_mem = "7MB" }`)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService(`settings = { max_connections = 50 }`)+carriedClient)))
+	tuned := carrierService(`settings = { max_connections = 50, work_mem = "7MB" }`)
 	deployed(t, n.DeployDir(carriedModel(t, tuned+carriedClient)))
 	if got, err := clientSQL(t, n, "SHOW work_mem"); got != "7MB" {
 		t.Errorf("work_mem is %q: %v", got, err)
 	}
-	if r := cli(t, n, "logs", "postgres"); strings.Contains(r.Stdout, "fast shutdown") {
-		t.Errorf("a restart for a setting that can be reloaded: %+v", r)
-	}
-	tuned = carrierService(`settings = { work_mem = "7MB", max_connections = 50 }`)
-	deployed(t, n.DeployDir(carriedModel(t, tuned+carriedClient)))
-	if r := cli(t, n, "logs", "postgres"); !strings.Contains(r.Stdout, "fast shutdown") {
-		t.Errorf("logs: %+v", r)
+	if r := cli(t, n, "logs", "postgres"); strings.Count(r.Stdout, "fast shutdown") != 1 {
+		t.Errorf("only max_connections needs a restart: %+v", r)
 	}
 	deployed(t, cli(t, n, "snapshot", "db"))
 	addItem(t, n, 1001)
 	n.PowerOff()
 	n.Revive()
 	addItem(t, n, 1002)
+	awaitWorkMem(t, n, "URL", "7MB")
 	c.AwaitSettled(smokeTimeout, 0)
 	deployed(t, cli(t, n, "restore", "db", "--yes"))
 	addItem(t, n, 1001)
