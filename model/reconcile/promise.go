@@ -42,13 +42,13 @@ func CanPromise(s *state.State, component, asker string) string {
 }
 
 // AwaitsPromise reports whether r must wait out its node's promise before it starts. In a switchover the former primary has
-// stopped, but only a cluster without a fenced node shows that it was one.
+// stopped, but only a cluster without a fenced node shows that it was one. A node that was switched off has stopped it as well.
 func AwaitsPromise(s *state.State, r state.InstanceSpec) bool {
 	if !s.Replication.At(r.CustodyKey()).Promoting {
 		return false
 	}
 	for _, n := range s.Nodes.All() {
-		if n.Fenced && !n.Left {
+		if n.Fenced && !n.Left && !n.Off {
 			return true
 		}
 	}

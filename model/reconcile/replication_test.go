@@ -123,6 +123,20 @@ func TestPromisesEndBeforeThePromotion(t *testing.T) {
 	}
 }
 
+func TestShutdownIsASwitchover(t *testing.T) {
+	t.Parallel()
+	c := withReplica(t, "", state.Sync)
+	c.Must(state.SwitchOff{ID: primaryID, Epoch: c.S.Nodes.At(primaryID).Epoch})
+	promote, delay, due := reconcile.Promotion(c.S, modeltest.Server, replicaID)
+	if !due || delay > 0 {
+		t.Fatalf("the promotion is due: %v, after %v", due, delay)
+	}
+	c.Must(promote)
+	if c.Decide(); reconcile.AwaitsPromise(c.S, c.Instance("pg").InstanceSpec) {
+		t.Error("the new primary waits out its promise to one that has stopped")
+	}
+}
+
 func TestRemovedPrimaryLeavesItsDataToTheReplica(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[state.ReplicaStatus]string{state.Sync: replicaID, state.CatchingUp: ""} {
