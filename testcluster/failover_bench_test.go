@@ -27,7 +27,7 @@ func BenchmarkPostgreSQLPowerOff(b *testing.B) {
 	for range benchRounds {
 		leader := theirs.awaitPair()
 		time.Sleep(rand.N(patroniLoop)) // its outage depends on when it last renewed its key
-		oursOff, theirsOff := l.timePowerOff(l.primary), theirs.timePowerOff(leader)
+		oursOff, theirsOff := l.timeOutage(l.primary.PowerOff), theirs.timeOutage(leader.PowerOff)
 		m.add("ours-s", oursOff().Seconds())
 		m.add("patroni-s", theirsOff().Seconds())
 		l.primary.PowerOn()
@@ -41,10 +41,30 @@ func BenchmarkPostgreSQLPowerOff(b *testing.B) {
 	m.report(b)
 }
 
-// timePowerOff switches a primary off. The result waits for the first commit of another server.
-func (j *commitJournal) timePowerOff(primary *Node) (outage func() time.Duration) {
+// BenchmarkPostgreSQLFailedDisk takes turns with a disk whose syncs fail, and a power cut.
+func BenchmarkPostgreSQLFailedDisk(b *testing.B) {
+	l, m := startFailoverLab(b, measuredSetup, WithoutInvariants(), WithSyncCounters()), medians{}
+	for range benchRounds {
+		for _, name := range []string{"disk-s", "power-off-s"} {
+			strike := l.primary.PowerOff
+			if name == "disk-s" {
+				strike = l.primary.BreakDisk
+			}
+			m.add(name, l.timeOutage(strike)().Seconds())
+			l.primary.PowerOff()
+			l.primary.PowerOn()
+			l.verify()
+		}
+	}
+	b.Logf("%.1f after a failed disk, %.1f after a power cut", m["disk-s"], m["power-off-s"])
+	m.add("disk/power-off", m.of("disk-s")/m.of("power-off-s"))
+	m.report(b)
+}
+
+// timeOutage strikes a primary. The result waits for the first commit of another server.
+func (j *commitJournal) timeOutage(strike func()) (outage func() time.Duration) {
 	before, began := j.history(), time.Now()
-	primary.PowerOff()
+	strike()
 	return func() (took time.Duration) {
 		old := before.servers()
 		Await(j.t, "a commit of the next primary", failoverTimeout, func() error {
@@ -88,9 +108,9 @@ func (l *failoverLab) pgbench(n *Node, args string) Result {
 // BenchmarkPostgreSQLTransactions compares pgbench with a primary and a synchronous standby that are set up by hand on the same hosts.
 func BenchmarkPostgreSQLTransactions(b *testing.B) {
 	l, m := startFailoverLab(b, failoverSetup{nodes: 3, replicas: 1}, WithoutInvariants()), medians{}
-	url := l.replicateByHand()
+	l.replicateByHand()
 	sides := map[string]func(*Node, string) Result{"ours": l.pgbench, "hand": func(n *Node, args string) Result {
-		return n.Exec(b.Context(), inNodeCgroup, strings.Fields("run "+postgresBin(b)+"/pgbench "+args+" "+url)...)
+		return n.Exec(b.Context(), inNodeCgroup, strings.Fields("run "+postgresBin(b)+"/pgbench "+args+" "+l.handURL(n))...)
 	}}
 	for _, pgbench := range sides {
 		succeeded(b, pgbench(l.primary, "-i -I dtGvp -s 10").Failure())
@@ -149,28 +169,37 @@ func peerURL(n *Node) string {
 	return fmt.Sprintf("postgres://postgres@%s:15432/postgres?sslmode=disable", n.Address())
 }
 
-// replicateByHand copies the primary's settings, except those for places and the archive. It returns the URL of the new pair.
-func (l *failoverLab) replicateByHand() string {
+// handURL is that of the hand-made primary for a client on a node. As with ours, what leaves a host is encrypted.
+func (l *failoverLab) handURL(client *Node) string {
+	if client == l.primary {
+		return peerURL(l.primary)
+	}
+	return strings.Replace(peerURL(l.primary), "sslmode=disable", "sslmode=require", 1)
+}
+
+// replicateByHand copies the primary's settings, except those for places and the archive.
+func (l *failoverLab) replicateByHand() {
 	settings, err := l.ask(l.primary, `SELECT string_agg(format('%s = %L', name, setting), E'\n') FROM pg_file_settings
 		WHERE applied AND name !~ '_file$|^data_directory|^unix_socket|^archive_'`)
 	succeeded(l.t, err)
 	url := peerURL(l.primary)
 	spawnPeer(l.primary, `initdb -U postgres -A trust -E UTF8 --locale=C --data-checksums data
 echo 'host all,replication all samenet trust' >data/pg_hba.conf
+openssl req -x509 -newkey ed25519 -nodes -subj /CN=peer -keyout data/server.key -out data/server.crt
 cat >data/postgresql.conf <<'END'
 `+settings[0][0]+`
 port = 15432
+ssl = on
 listen_addresses = '*'
 unix_socket_directories = ''
 synchronous_standby_names = '*'
 END
 exec postgres -D data`)
 	Await(l.t, "the primary", failoverTimeout, func() error { return askPeer(l.primary, url, "SELECT true") })
-	spawnPeer(l.replicas[0], "pg_basebackup -R -c fast -C -S standby -D data -d '"+url+"'; exec postgres -D data")
+	spawnPeer(l.replicas[0], "pg_basebackup -R -c fast -C -S standby -D data -d '"+l.handURL(l.replicas[0])+"'; exec postgres -D data")
 	Await(l.t, "the standby", failoverTimeout, func() error {
 		return askPeer(l.primary, url, "SELECT sync_state = 'sync' FROM pg_stat_replication WHERE application_name = 'walreceiver'")
 	})
-	return url
 }
 
 // patroniLab has etcd on three hosts, and Patroni on the first two. The third has a writer for each server, so no proxy adds a delay.

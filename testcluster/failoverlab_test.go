@@ -113,6 +113,7 @@ service "postgres" {
   type     = "postgresql"
   replicas = %d
   strict   = %v
+  settings = { max_standby_streaming_delay = -1 }
   %s
 }
 service "db" { type = "postgresql-database" }
@@ -235,26 +236,10 @@ func (l *failoverLab) awaitSync() {
 	Await(l.t, "replicas in sync", failoverTimeout, l.inSync)
 }
 
-// serverPath returns a path in the state directory of a node's primary or replica.
-func (*failoverLab) serverPath(n *Node, name string) string {
-	return filepath.Join(n.DataDir(), "state", system, "postgres@postgresql", name)
-}
+func (*failoverLab) serverPath(n *Node, name string) string { return serverOn{n, system}.path(name) }
 
-// ask queries the server on a node through its private socket, so the answer does not depend on Isonomia's routes.
-func (l *failoverLab) ask(n *Node, query string, args ...any) ([][]string, error) {
-	ctx, cancel := context.WithTimeout(l.t.Context(), failoverTimeout)
-	defer cancel()
-	dir, err := os.Open(l.serverPath(n, "run")) // its path is too long for a socket
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	conn, err := pglocal.Connect(ctx, fmt.Sprint("/proc/self/fd/", dir.Fd()), "db")
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", n.Name, err)
-	}
-	defer conn.Close()
-	return conn.Query(ctx, query, args...)
+func (*failoverLab) ask(n *Node, query string, args ...any) ([][]string, error) {
+	return serverOn{n, system}.ask(query, args...)
 }
 
 // rows returns those on a node that were inserted before a time.

@@ -52,7 +52,8 @@ func TestFailoverRounds_Long(t *testing.T) {
 				l := startFailoverLab(t, setup)
 				for round := i; round < rounds && !soak.Late(t); round += len(setups) {
 					r := failoverRound{failoverLab: l, random: rand.New(rand.NewPCG(seed, uint64(round)))}
-					r.run(round, names[order[faultOfRound(round, len(setups), len(names))]])
+					name := names[order[faultOfRound(round, len(setups), len(names))]]
+					r.run(round, name, failoverFaults[name])
 				}
 				t.Logf("%d commits were acknowledged, by %d servers in turn", len(l.history().acknowledged()), len(l.history().servers()))
 			})
@@ -116,9 +117,11 @@ var failoverFaults = map[string]func(*failoverRound){
 		r.strike(r.draw(r.except(r.primary))[0])
 		r.linger(fenceTime)
 	},
-	"server-hangs":        func(r *failoverRound) { r.signalServer("STOP"); r.outliveServer() },
-	"server-cannot-start": func(r *failoverRound) { r.wipe("global/pg_control", 0); r.signalServer("QUIT"); r.outliveServer() },
+	"server-hangs":        func(r *failoverRound) { r.server().hang(); r.outliveServer() },
+	"server-cannot-start": func(r *failoverRound) { r.server().damage(); r.outliveServer() },
 	"lost-wal":            func(r *failoverRound) { r.loseWAL(); r.outliveServer() },
+	"held-up-replica":     func(r *failoverRound) { r.holdUpReplicas(); r.powerOff(r.primary); r.survive() },
+	"shutdown":            func(r *failoverRound) { r.primary.PowerFails(); r.powerOff(r.primary); r.survive() },
 	"promote":             func(r *failoverRound) { r.promote() },
 	"during-promotion": func(r *failoverRound) {
 		r.fell(r.primary)
@@ -141,16 +144,17 @@ type failoverRound struct {
 	repairs    []func()
 	story      []string
 	pinned     bool
-	partitions int // how many it has made
+	queries    sync.WaitGroup // that hold up replicas
+	partitions int            // how many it has made
 }
 
-func (r *failoverRound) run(number int, fault string) {
+func (r *failoverRound) run(number int, fault string, strike func(*failoverRound)) {
 	began, was := time.Now(), r.primary
 	defer func() {
 		r.t.Logf("round %d at %s, %s (%s): primary %s, then %s; %.0f s", number, began.Format(time.TimeOnly), fault,
 			strings.Join(r.story, ", "), was.Name, r.primary.Name, time.Since(began).Seconds())
 	}()
-	failoverFaults[fault](r)
+	strike(r)
 	for _, repair := range r.repairs {
 		repair()
 	}

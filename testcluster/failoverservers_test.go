@@ -4,41 +4,58 @@ package testcluster
 
 import (
 	"errors"
-	"os"
+	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
+	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // Faults of a server whose node lives.
 
-func (r *failoverRound) signalServer(signal string) {
-	text, err := os.ReadFile(r.serverPath(r.primary, "live/postmaster.pid"))
-	succeeded(r.t, err)
-	pid, _, _ := strings.Cut(string(text), "\n")
-	succeeded(r.t, r.primary.Exec(r.t.Context(), "/bin/sh", "-c", "kill -"+signal+" "+pid).Failure())
-}
-
-// wipe fills a file of the primary with zeros, from an offset on.
-func (r *failoverRound) wipe(name string, from int64) {
-	path := r.serverPath(r.primary, "live/"+name)
-	file, err := os.Stat(path)
-	succeeded(r.t, err)
-	succeeded(r.t, os.Truncate(path, from), os.Truncate(path, file.Size()))
-}
+func (r *failoverRound) server() serverOn { return serverOn{r.primary, system} }
 
 // loseWAL cuts the primary's power, and takes WAL with acknowledged commits from its disk.
 func (r *failoverRound) loseWAL() {
-	rows, err := r.ask(r.primary, "SELECT * FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())")
-	succeeded(r.t, err)
-	offset, err := strconv.ParseInt(rows[0][1], 10, 64)
-	succeeded(r.t, err)
+	forget := r.server().markWAL()
 	r.awaitWrites(r.c.Nodes()...)
 	r.primary.PowerOff()
-	r.wipe("pg_wal/"+rows[0][0], offset)
+	forget()
 	r.primary.PowerOn()
+}
+
+// holdUpReplicas gives each a query for which its replay waits without a limit.
+func (r *failoverRound) holdUpReplicas() {
+	_, err := r.ask(r.primary, "CREATE TABLE IF NOT EXISTS public.report ()")
+	succeeded(r.t, err)
+	for _, n := range r.replicas {
+		r.awaitRow(n, "SELECT FROM public.report RIGHT JOIN (SELECT) AS one ON true")
+		r.queries.Go(func() { _, _ = r.ask(n, "SELECT count(*), pg_sleep(3600) FROM public.report") }) // the failover ends it
+		r.awaitRow(n, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+	}
+	_, err = r.ask(r.primary, "DROP TABLE public.report")
+	succeeded(r.t, err)
+	for _, n := range r.replicas {
+		r.awaitRow(n, "SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event_type = 'Lock'")
+	}
+	r.note("held up", func() {
+		for _, n := range r.replicas { // on those that are still replicas
+			_, _ = r.ask(n, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+		}
+		r.queries.Wait()
+	})
+}
+
+func (l *failoverLab) awaitRow(n *Node, query string) {
+	l.t.Helper()
+	Await(l.t, query, failoverTimeout, func() error {
+		rows, err := l.ask(n, query)
+		if err == nil && len(rows) == 0 {
+			return errors.New("no row")
+		}
+		return err
+	})
 }
 
 // outliveServer waits for another primary. Where an earlier round has left only suspects, it does what the problem advises.
@@ -66,5 +83,26 @@ func (r *failoverRound) promote() {
 	succeeded(r.t, to.CLI(r.t.Context(), "promote", "db", "--to", to.Name, "--yes").Failure())
 	if r.awaitSync(); r.primary != to {
 		r.t.Fatalf("the primary is on %s, not on %s", r.primary.Name, to.Name)
+	}
+}
+
+// diskFaults need a cluster WithDisk and WithSyncCounters.
+var diskFaults = map[string]func(*failoverRound){
+	"disk-fails": func(r *failoverRound) {
+		n := r.primary
+		n.BreakDisk()
+		r.note("disk fails", func() { n.PowerOff(); n.PowerOn() }, n)
+	},
+	"disk-stalls": func(r *failoverRound) { r.primary.StallDisk(); r.note("disk stalls", r.primary.ResumeDisk, r.primary) },
+	"disk-fills":  func(r *failoverRound) { r.note("disk fills", fill(r.t, r.primary, 0), r.primary) },
+}
+
+//soak:failovers
+func TestFailoverOnBadDisks_Long(t *testing.T) {
+	t.Parallel()
+	l := startFailoverLab(t, failoverSetup{nodes: 3, replicas: 1}, WithDisk(800<<20), WithSyncCounters())
+	for i, name := range sorted(diskFaults) {
+		r := failoverRound{failoverLab: l, random: rand.New(rand.NewPCG(0, 0))}
+		r.run(i, name, func(r *failoverRound) { diskFaults[name](r); r.outliveServer() })
 	}
 }

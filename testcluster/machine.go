@@ -26,7 +26,8 @@ type machine struct {
 	disk   string // the data directory, as the test sees it
 	etc    string // the directory that the node sees as /run/node/etc
 
-	stall atomic.Pointer[chan struct{}] // closed when the disk works again; nil: it works
+	stall  atomic.Pointer[chan struct{}] // closed when the disk works again; nil: it works
+	broken atomic.Bool                   // every sync fails
 
 	mu      sync.Mutex
 	host    *host      // nil: switched off. Guarded by mu, as all below

@@ -88,7 +88,7 @@ func possibleRounds(hosts int, chosen *regexp.Regexp) [][]roundPlan {
 	for _, fault := range sorted(outsideFaults) {
 		add(&faults, roundPlan{fault: fault})
 		for _, operation := range sorted(ownerOperations) {
-			if !ownerOperations[operation].alone {
+			if !ownerOperations[operation].alone && !outsideFaults[fault].passes { // these need a server that runs
 				add(&both, roundPlan{operation: operation, fault: fault})
 			}
 		}
@@ -184,7 +184,7 @@ func (r *outsideRound) play() {
 // suffer strikes and repairs. A lasting fault stays until its alert has come, and the others have carried on if they can.
 func (r *outsideRound) suffer(fault outsideFault, victim *Node, survivable bool) {
 	repair := fault.strike(r, victim)
-	if r.brief {
+	if r.brief || fault.passes {
 		r.linger(longestBrief)
 		repair()
 		return

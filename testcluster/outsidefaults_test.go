@@ -15,6 +15,8 @@ type outsideFault struct {
 	victim func(*outsideRound) *Node
 	// hosts is the least number that it needs.
 	hosts int
+	// passes says that the cluster gets over it alone, so that no alert is due.
+	passes bool
 }
 
 var outsideFaults = map[string]outsideFault{
@@ -29,6 +31,9 @@ var outsideFaults = map[string]outsideFault{
 	"dead-agent/leader":   {strike: (*outsideRound).killAgent, victim: leaderHost},
 	"dead-agent/database": {strike: (*outsideRound).killAgent, victim: databaseHost, hosts: 3},
 	"dead-agent/uploads":  {strike: (*outsideRound).killAgent, victim: uploadsHost, hosts: 3},
+	"server/hangs":        {strike: inServer(serverOn.hang), victim: databaseHost, hosts: 3, passes: true},
+	"server/damaged":      {strike: inServer(serverOn.damage), victim: databaseHost, hosts: 3, passes: true},
+	"server/forgets":      {strike: (*outsideRound).loseWAL, victim: databaseHost, hosts: 3, passes: true},
 	"away/ca":             {strike: (*outsideRound).stopCA},
 	"away/dns":            {strike: (*outsideRound).stopDNS},
 }
@@ -74,6 +79,23 @@ func (r *outsideRound) killAgent(n *Node) (repair func()) {
 	over := r.note(f)
 	n.KillAgent()
 	return func() { n.Start(); over() }
+}
+
+func inServer(strike func(serverOn)) func(*outsideRound, *Node) func() {
+	return func(r *outsideRound, n *Node) (repair func()) {
+		over := r.note(struckFault{name: "fault of the database's server", cause: "primary_failing"})
+		strike(serverOn{n, string(notesApp)})
+		return over
+	}
+}
+
+// loseWAL is a power cut in which the disk forgets acknowledged commits.
+func (r *outsideRound) loseWAL(n *Node) (repair func()) {
+	forget := serverOn{n, string(notesApp)}.markWAL()
+	r.awaitWrites(r.now())
+	powerOn := r.powerOff(n)
+	forget()
+	return powerOn
 }
 
 func (r *outsideRound) stopCA(*Node) (repair func()) {

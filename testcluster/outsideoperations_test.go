@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 )
 
 // ownerOperation is something that an owner does to a site.
@@ -96,12 +97,7 @@ func (r *outsideRound) restore(app webApp, service string) {
 	if saved.code != ExitDone {
 		return
 	}
-	Poll(noticeLimit, func() error { // in vain if a fault keeps the visitors out
-		if lacks := r.read().withoutWrites(period{saved.to, notYet}); lacks != "" {
-			return errors.New(lacks)
-		}
-		return nil
-	})
+	r.awaitWrites(saved.to)
 	loaded := r.owner.run("isonomia restore --yes --system %s %s", app, service)
 	r.afterwards = append(r.afterwards, func() {
 		rewind := dataRewind{app: app, saved: saved.period, loads: loaded.period, exact: loaded.code == ExitDone}
@@ -109,6 +105,16 @@ func (r *outsideRound) restore(app webApp, service string) {
 			rewind.loads.to = r.now()
 		}
 		r.record(func(j *outsideJournal) { j.rewinds = append(j.rewinds, rewind) })
+	})
+}
+
+// awaitWrites is in vain if a fault keeps the visitors out.
+func (r *outsideRound) awaitWrites(since time.Duration) {
+	Poll(noticeLimit, func() error {
+		if lacks := r.read().withoutWrites(period{since, notYet}); lacks != "" {
+			return errors.New(lacks)
+		}
+		return nil
 	})
 }
 

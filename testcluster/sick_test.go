@@ -22,7 +22,7 @@ import (
 )
 
 // fill takes what is free of a node's disk but so many bytes, and says how to give it back.
-func fill(t *testing.T, n *Node, left int64) (empty func()) {
+func fill(t testing.TB, n *Node, left int64) (empty func()) {
 	t.Helper()
 	path := filepath.Join(n.DataDir(), "filler")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)

@@ -14,8 +14,19 @@ func (n *Node) StallDisk() {
 	n.machine.stall.CompareAndSwap(nil, &stall)
 }
 
-// ResumeDisk ends StallDisk.
+// BreakDisk is StallDisk, but the syncs fail with EIO.
+func (n *Node) BreakDisk() {
+	n.c.t.Helper()
+	if !n.c.config.syncs {
+		n.c.t.Fatalf("break disk of %s: the cluster needs WithSyncCounters", n.Name)
+	}
+	n.c.observer.Fault(n.Name, "disk fails")
+	n.machine.broken.Store(true)
+}
+
+// ResumeDisk ends StallDisk and BreakDisk.
 func (n *Node) ResumeDisk() {
+	n.machine.broken.Store(false)
 	if stall := n.machine.stall.Swap(nil); stall != nil {
 		close(*stall)
 	}

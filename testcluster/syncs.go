@@ -18,7 +18,7 @@ import (
 
 // Syncs stands between an agent and its disk. Every fsync and fdatasync of the agent's process waits until Syncs has
 // counted it and decided its result. The count is exact over all threads; strace's inject counts per thread, and a Go
-// program syncs from any. Processes that the agent starts (the keeper, services) feel only Node.StallDisk.
+// program syncs from any. Processes that the agent starts (the keeper, services) feel only Node.StallDisk and Node.BreakDisk.
 type Syncs struct {
 	mu    sync.Mutex
 	count int           // guarded by mu, as all below
@@ -214,7 +214,9 @@ func (s *Syncs) answer(listener int) {
 	}
 	s.node.machine.awaitDisk()
 	v := verdict{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-	if threadGroup(int(n.pid)) == s.agent.cmd.Process.Pid {
+	if s.node.machine.broken.Load() {
+		v = verdict{id: n.id, errno: -int32(unix.EIO)}
+	} else if threadGroup(int(n.pid)) == s.agent.cmd.Process.Pid {
 		if s.hold(n.id, listener) {
 			return
 		}
