@@ -3,6 +3,7 @@ package postgresql
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statetest"
 )
 
 // fromAnArchive loads what somebody else may have written: what is in it gets no rights on the server. Refused statements leave the old state.
@@ -51,6 +53,7 @@ func fromAnArchive(t *testing.T, c *cluster) {
 	if _, err := os.Stat(ran); err == nil {
 		t.Error("a dump ran a program")
 	}
+	withoutRestrict(t, c, in, p.Dir)
 	if err := errors.Join(m.Load(t.Context(), in, activate.Payload{Dir: p.Dir}), m.Start(t.Context(), in)); err != nil {
 		t.Fatal(err)
 	}
@@ -65,6 +68,33 @@ func fromAnArchive(t *testing.T, c *cluster) {
 	own, err := m.Dump(t.Context(), in, t.TempDir(), true)
 	if err := errors.Join(err, m.Load(t.Context(), in, own), m.Verify(t.Context(), in, own), m.Delete(t.Context(), in)); err != nil {
 		t.Error(err)
+	}
+}
+
+// withoutRestrict loads a dump with programs that seem too old for \restrict. It gets no shell all the same.
+func withoutRestrict(t *testing.T, c *cluster, in activate.Instance, payload string) {
+	programs, err := os.MkdirTemp("", "pgtool")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(programs)
+	dir := t.TempDir()
+	if err := errors.Join(os.Chmod(programs, 0o755), os.CopyFS(dir, os.DirFS(payload))); err != nil {
+		t.Fatal(err)
+	}
+	statetest.Program(t, programs, "pg_dump", `test "$1" = --help || exec `+filepath.Join(c.bin, "pg_dump")+` "$@"`)
+	in.Settings = maps.Clone(in.Settings)
+	in.Settings["postgresqlPrograms"] = programs
+	m := New(t.TempDir())
+	if err := m.Load(t.Context(), in, activate.Payload{Dir: dir}); err != nil {
+		t.Fatal(err)
+	}
+	dump, err := os.ReadFile(filepath.Join(dir, afterFile))
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, afterFile), append([]byte("\\set zero `echo 0`\nSELECT 1/:zero;\n"), dump...), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Load(t.Context(), in, activate.Payload{Dir: dir}); err == nil || !strings.Contains(err.Error(), "echo 0") {
+		t.Errorf("psql should have failed to start a shell: %v", err)
 	}
 }
 

@@ -117,8 +117,8 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 		return err
 	}
 	err = a.asOwner(ctx, a.database, func(own server) error {
-		if guard == "" { // this psql runs a dump's shell commands: not as a user that the server trusts
-			own.by = runner.Nobody()
+		if guard == "" { // this psql obeys a dump's backslash commands: not as a user that the server trusts
+			own.by, own.childless = runner.Nobody(), true
 			if a.by != nil { // that user cannot open a carrier's socket
 				addresses := slices.Collect(a.addresses(ctx))
 				own.socket = addresses[len(addresses)-1]

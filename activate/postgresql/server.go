@@ -25,6 +25,7 @@ type server struct {
 	application, options         string       // of its sessions, if they differ from the usual ones
 	version                      int          // its major one; 0: not known yet
 	notices                      io.Writer    // gets the stderr of run; may be nil
+	childless                    bool         // the psql of run can start no process, and so no shell
 }
 
 func serverOf(settings map[string]string) server {
@@ -93,6 +94,13 @@ func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, err
 func (s server) run(ctx context.Context, database string, r io.Reader) error {
 	c := s.psql(database)
 	c.Stdin, c.Stderr, c.Timeout = r, s.notices, dbserver.LoadTimeout
+	if s.childless {
+		psql, err := runner.Find(c.Program, c.Dirs...)
+		if err != nil {
+			return err
+		}
+		c.Program, c.Args = "prlimit", append([]string{"--nproc=0", psql}, c.Args...)
+	}
 	return runner.Run(ctx, c)
 }
 
