@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/apicheck"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -57,8 +59,10 @@ func checkTraffic(t testing.TB, traffic *apicheck.Recorder) (unseen []string) {
 
 // notToured has the routes of which TestEveryRouteMatchesOpenAPI gets no successful answer, with the reason.
 var notToured = map[string]string{
-	"POST /v1/recover":     "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
-	"POST /v1/reconstruct": "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
+	"POST /v1/recover":      "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
+	"POST /v1/reconstruct":  "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
+	"POST /v1/promote":      "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
+	"POST /v1/promote/plan": "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
 }
 
 // TestEveryRouteMatchesOpenAPI validates a successful answer of each route.
@@ -105,6 +109,18 @@ func TestRebuildsMatchOpenAPI_Long(t *testing.T) {
 	standby.stop()
 	await(t, time.Minute, worker.fsm.Leader)
 	worker.ask("POST /v1/reconstruct", `{"from": "w1"}`)
+}
+
+func TestPromotionsMatchOpenAPI_Long(t *testing.T) {
+	if len(pglocal.Installed()) == 0 {
+		testkit.Missing(t, "no PostgreSQL (make deps)")
+	}
+	t.Parallel()
+	n := tour{startNode(t, "n1", nil)}
+	n.deploy(`service "pg" { type = "postgresql" }`, nil)
+	startNode(t, "n2", n.testNode)
+	n.ask("POST /v1/promote/plan", `{"service": "pg", "to": "n2"}`)
+	n.ask("POST /v1/promote", `{"service": "pg", "to": "n2"}`)
 }
 
 // tour sends requests as a program without the Go client would: with only the fields that it needs.
