@@ -135,7 +135,7 @@ soak-quick: ## each test of the soak, or of PARTS, once with few seeds; agents r
 soak-list: ## list the parts of the soak, and their tests
 	@$(SOAK) tests
 
-failovers: soak-failovers ## PostgreSQL with replicas through 100 rounds of faults, a lost quorum, dead agents and a full disk
+failovers: soak-failovers ## PostgreSQL with replicas through 100 rounds of faults, a lost quorum, dead agents, bad disks and overload
 twins: soak-twins ## services beside their twins under a plain restart loop, through random faults
 machines: soak-machines ## three systemd machines over SSH: node add and its faults, examples/shop, an upgrade under load, a reboot
 compose-apps: soak-docker ## three Compose applications beside Docker; then an update, drains, power cuts and a recovery
@@ -148,7 +148,7 @@ SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgres
 servers: deps ## the tests of the database modules on each of SERVERS, which micromamba installs from conda-forge
 	@failed=; for server in $(SERVERS); do module=$${server%%:*}; echo "== $$server"; \
 	  ISONOMIA_TEST_PROGRAMS=$$($(INSTALL) --server $${server#*:})/bin; export ISONOMIA_TEST_PROGRAMS; \
-	  $(GOTEST) -- ./activate/$$module && { [ $$module != postgresql ] || $(SOAK) versions; } || failed+=" $$server"; done; \
+	  $(GOTEST) -- ./activate/$$module && { [ $$module != postgresql ] || { $(SOAK) versions && $(GOTEST) -timeout 20m -run FailoverRounds -- ./testcluster; }; } || failed+=" $$server"; done; \
 	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
 
 dysnomia: ## Dysnomia's own modules, which no registry has, from the directory DYSNOMIA_MODULES

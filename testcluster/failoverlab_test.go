@@ -108,12 +108,16 @@ func (s failoverSetup) model(pin *Node) string {
 	if s.measured {
 		policy, pause = "", measuredPause
 	}
+	programs := ""
+	if dir := testkit.Programs(); dir != "" {
+		programs = fmt.Sprintf(", postgresqlPrograms = %q", dir)
+	}
 	text := fmt.Sprintf(`
 service "postgres" {
   type     = "postgresql"
   replicas = %d
   strict   = %v
-  settings = { max_standby_streaming_delay = -1 }
+  settings = { max_standby_streaming_delay = -1%s }
   %s
 }
 service "db" { type = "postgresql-database" }
@@ -127,7 +131,7 @@ service "writer" {
     env     = { DATABASE_URL = dep.db.url, PGSSLMODE = "disable", REPORT_URL = %q, PAUSE_KEPT = %q, PAUSE_NEW = "1s" }
   }
 }
-`, s.replicas, s.strict, policy, commitsURL, pause)
+`, s.replicas, s.strict, programs, policy, commitsURL, pause)
 	if pin != nil {
 		text += fmt.Sprintf("distribution {\n  pin = { postgres = [%q] }\n}\n", pin.Name)
 	}
