@@ -10,8 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 // factsEvery is how often a node checks whether its announced facts still hold.
@@ -80,9 +78,6 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 		return true, nil // a try every second would not help
 	}
 	err = n.proposeFacts(ctx, told)
-	if err != nil && sick != "" {
-		err = n.announceThrough(ctx, told)
-	}
 	return err == nil, err
 }
 
@@ -92,27 +87,13 @@ const announceTry = 5 * time.Second
 func (n *Node) proposeFacts(ctx context.Context, what state.UpdateNode) error {
 	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(announceTry))
 	defer cancel()
-	res, err := n.fsm.Propose(ctx, what)
+	propose := n.fsm.Propose
+	if what.Sick != "" {
+		propose = n.fsm.ProposeAround
+	}
+	res, err := propose(ctx, what)
 	if err != nil {
 		return err
 	}
 	return res[0].Err()
-}
-
-// announceThrough announces through another node. While raft here waits for the disk, this node may believe that it
-// leads, or know no leader.
-func (n *Node) announceThrough(ctx context.Context, what state.UpdateNode) error {
-	var err error = peer.ErrNoLeader
-	for _, id := range n.aliveMembers() {
-		if id == n.id.ID {
-			continue
-		}
-		try, cancel := context.WithTimeout(ctx, announceTry+n.fsm.Slack(id)+time.Second)
-		_, err = rpc.Announce.Ask(try, n.peers, id, what)
-		cancel()
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-	}
-	return err
 }

@@ -73,6 +73,7 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 		return ""
 	})
 	c.propose(l, set("k", "goes on"))
+	wantHeard(t, c, old)
 	if old.Eligible() {
 		t.Error("a server with a stalled disk is eligible")
 	}
@@ -96,8 +97,17 @@ func TestBrokenLeaderIsReplaced(t *testing.T) {
 	if l := c.leader(c.others(old)...); l == old {
 		t.Errorf("%s leads with a broken disk", l.id)
 	}
+	wantHeard(t, c, old)
 	disks[old.id].set(nil, nil)
 	c.same()
+}
+
+// wantHeard requires that a server whose raft waits for its disk can still get an entry into the log.
+func wantHeard(t *testing.T, c *cluster, sick *member) {
+	t.Helper()
+	if results, err := sick.ProposeAround(c.ctx, set("k", "sick")); err != nil || len(results) != 1 {
+		t.Errorf("%+v, %v", results, err)
+	}
 }
 
 // TestSickAloneGoesOn: with nobody to hand over to, a slow leader is better than none.

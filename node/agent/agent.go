@@ -79,6 +79,9 @@ type Config struct {
 	StartKeeper  func(context.Context) error
 	Leader       func() string // returns the leader's id; "" if this node knows none
 	SoleVoter    func() bool   // reports whether this node is the only voter
+	Sick         func() string // returns what is wrong with the disk; "" if nothing is
+	// ProposeAround is Replica.Propose for a node whose disk may hold up its raft.
+	ProposeAround func(context.Context, ...state.Command) ([]state.Result, error)
 	// NewerState returns the newest committed State of a manager that answers, if that is newer than this node's; else nil.
 	NewerState func(context.Context) *state.State
 	// Replace asks the leader to restart an instance that runs but does not work.

@@ -22,7 +22,13 @@ func (a *Agent) newReplication() *replication.Manager {
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Modules: modulesWith[activate.Replicator](a.modules), Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
 		SoleVoter: a.isSoleVoter,
 		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
-		Starts:   a.own.isStarting,
+		Starts: a.own.isStarting, Sick: func() bool { return a.cfg.Sick != nil && a.cfg.Sick() != "" },
+		ProposeAround: func(ctx context.Context, cmds ...state.Command) ([]state.Result, error) {
+			if a.cfg.ProposeAround == nil {
+				return a.cfg.Replica.Propose(ctx, cmds...)
+			}
+			return a.cfg.ProposeAround(ctx, cmds...)
+		},
 		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {

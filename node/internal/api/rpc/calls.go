@@ -17,7 +17,7 @@ var (
 	Forward = Call[[]byte, []byte]{Pattern: "POST /raft/forward", From: Concerned, Idempotent: true}
 	// ReadIndex asks the leader for its read index.
 	ReadIndex = Call[None, uint64]{Pattern: "GET /raft/index", From: Members, Idempotent: true}
-	// Announce has another node propose the caller's own record.
+	// Announce has another node propose the caller's own record. Only earlier releases call it.
 	Announce = Call[state.UpdateNode, None]{Pattern: "POST /announce", From: Concerned, Idempotent: true, CBOR: true}
 	// Lease asks the leader to renew the caller's lease in an epoch.
 	Lease = Call[uint64, None]{Pattern: "POST /lease", From: Concerned, Idempotent: true}

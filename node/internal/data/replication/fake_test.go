@@ -79,7 +79,7 @@ func (s *site) newFake(node string, role engine.Role) *fake {
 		Instance: func(context.Context, *state.State, state.Instance) (activate.Instance, error) {
 			return activate.Instance{}, nil
 		},
-		Starts:  func(string) bool { return false },
+		Starts: func(string) bool { return false }, Sick: no, ProposeAround: f.Propose,
 		Entrust: func(context.Context, string) error { return f.do("entrust") },
 		KeepStray: func(_ context.Context, _ state.InstanceSpec, worth Worth) error {
 			return f.do(map[Worth]string{Unacknowledged: "save", OtherHistory: "must-save", LostCommits: "save-lost"}[worth])

@@ -54,6 +54,9 @@ type Config struct {
 	AwaitRoutes func(context.Context, *state.State)
 	// Starts reports whether the agent is starting an instance now. A start has its own deadline.
 	Starts func(instance string) bool
+	// Sick reports whether the disk is full or fails. Then only ProposeAround may reach the leader.
+	Sick          func() bool
+	ProposeAround func(context.Context, ...state.Command) ([]state.Result, error)
 	// KeepStray saves stopped data that have no custody as a stray snapshot.
 	KeepStray func(context.Context, state.InstanceSpec, Worth) error
 	// Entrust gets the key of a component's snapshots. State keeps its readers, and so knows every node that has had the data.

@@ -42,8 +42,10 @@ func (p *primary) watch(ctx context.Context) {
 		all := s.Replication.At(p.component)
 		r, watched := reconcile.WatchedPrimary(s, p.component, p.cfg.Node)
 		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "")
+		// A disk that fails may also be why the node seems offline, or why a start does not end.
+		excused := (p.cfg.Offline() || p.cfg.Starts(r.Key)) && !p.cfg.Sick()
 		switch {
-		case !watched || !matters || p.cfg.Booting() || p.cfg.Offline() || p.cfg.Starts(r.Key):
+		case !watched || !matters || p.cfg.Booting() || excused:
 			p.falters.Store(false)
 			beats = 0
 			continue
@@ -87,7 +89,7 @@ func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 func (m *Manager) reportPrimary(ctx context.Context, s *state.State, component, failure, ahead string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	res, err := m.cfg.Cluster.Propose(ctx, state.ReportPrimary{Component: component, Node: m.cfg.Node, Epoch: s.Custody.At(component).Epoch, Failure: failure, Ahead: ahead})
+	res, err := m.cfg.ProposeAround(ctx, state.ReportPrimary{Component: component, Node: m.cfg.Node, Epoch: s.Custody.At(component).Epoch, Failure: failure, Ahead: ahead})
 	if err != nil {
 		return err
 	}
