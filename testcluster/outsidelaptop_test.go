@@ -139,8 +139,11 @@ func (l *ownerLaptop) pasteHints() {
 		return
 	}
 	for _, p := range looks[len(looks)-1].problems {
-		if p.Hint != "" {
-			l.enter(ownerCommand{line: p.Hint, want: anyExit})
+		if p.Hint == "" {
+			continue
+		}
+		if c := l.enter(ownerCommand{line: p.Hint, want: anyExit}); c.code != ExitDone && strings.Contains(c.output, "--yes") {
+			l.enter(ownerCommand{line: p.Hint + " --yes", want: anyExit}) // on a terminal it would have asked
 		}
 	}
 }

@@ -11,12 +11,13 @@ import (
 const SuspectPatience = 10 * time.Minute
 
 // Successors returns the nodes that could take the place of a living primary without a person, and lose nothing; the best first.
-// There are no suspects among them, so a fault that follows the primary tries each node once.
+// There are no suspects among them, so a fault that follows the primary tries each node once. Lost WAL is no such fault.
 func Successors(s *state.State, component string) []string {
 	all := s.Replication.At(component)
+	cannotStay := all.Behind || isLeaving(s, component)
 	return slices.DeleteFunc(BestCopies(s, component, nil), func(id string) bool {
 		replica, _ := all.Replica(id)
-		return !replica.HasAll() || replica.Problem != "" || s.Nodes.At(id).Sick != "" || slices.Contains(all.Suspects, id) && !isLeaving(s, component)
+		return !replica.HasAll() || replica.Problem != "" || s.Nodes.At(id).Sick != "" || slices.Contains(all.Suspects, id) && !cannotStay
 	})
 }
 

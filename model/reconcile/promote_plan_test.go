@@ -90,3 +90,22 @@ func TestDeposalKeepsEveryCopy(t *testing.T) {
 		t.Error("the pin has brought it back to where it has just failed")
 	}
 }
+
+// A primary goes back to a node on which it has just failed only if it can never start where it is.
+func TestSuspectsSucceedOnlyAfterLostWAL(t *testing.T) {
+	t.Parallel()
+	for ahead, want := range map[string]bool{"": false, "n1": true} {
+		c := modeltest.NewReplicated(t, "replicas = 1")
+		c.Sync("n2")
+		c.FailPrimary("")
+		c.Decide()
+		c.Promote("n2")
+		c.Decide()
+		c.Settle()
+		c.Sync("n1")
+		c.FailPrimary(ahead)
+		if c.Decide(); c.S.Replication.At(modeltest.Server).Deposed != want {
+			t.Errorf("with %q ahead: %+v", ahead, c.S.Replication.At(modeltest.Server))
+		}
+	}
+}
