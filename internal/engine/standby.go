@@ -80,6 +80,7 @@ type Symptoms struct {
 	Replay  Replay // zero unless a standby answers
 	Dying   bool   // the standby does so again and again
 	Rewound bool   // since they last streamed
+	Suspect bool   // a primary has failed on this node lately
 }
 
 // Progress is how far a standby has come, and since when it is there. The zero value starts the clock anew.

@@ -50,6 +50,11 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 // or for its turn.
 func (l Layout) refusal(ctx context.Context) error {
 	err := l.Ping(ctx)
+	if err == nil {
+		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabases); len(rows) > 0 && rows[0][0] != "" { // the next ping judges a failure
+			return filesLost(rows[0][0])
+		}
+	}
 	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || isForLoad(err) {
 		return nil
 	}

@@ -71,6 +71,16 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	return c, nil
 }
 
+// Garbage also returns the data of primaries that were never stopped, as after a power cut. The caller calls Stop before Delete.
+func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
+	all, err := m.Registry.Garbage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	started, err := m.Activated()
+	return append(all, slices.DeleteFunc(started, func(in activate.Instance) bool { return Layout(in.StateDir).Runs() })...), err
+}
+
 // Delete removes the whole state directory, if it is garbage.
 func (m *Module) Delete(_ context.Context, in activate.Instance) error {
 	l := Layout(in.StateDir)

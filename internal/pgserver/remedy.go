@@ -26,11 +26,12 @@ type local struct {
 	replay     engine.Replay   // zero unless a standby answers
 	broken     bool            // the standby keeps dying, or has long made no progress
 	rewound    bool            // since they last streamed
+	suspect    bool            // see engine.Symptoms
 }
 
 // Diagnose implements engine.Mender. What cannot be read stays zero, and so leads to a clone or a rewind.
 func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Symptoms, p *engine.Progress) engine.Diagnosis {
-	d := local{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound}
+	d := local{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound, suspect: seen.Suspect}
 	var lineageErr, timelineErr, checkpointErr error
 	if d.role != engine.NoData {
 		d.lineage, lineageErr = s.Lineage()
@@ -77,6 +78,8 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 		return engine.Clone, "the primary's data had been replaced"
 	case d.role == engine.Promoting, !forked && (d.role == engine.Primary || d.timeline != o.Timeline):
 		return engine.Clone, "its timeline was not in the primary's history"
+	case d.role == engine.Primary && d.suspect: // a rewind would keep the damage, and the replica would seem sound
+		return engine.Clone, "it had failed as the primary"
 	case d.role == engine.Primary && d.end < fork: // pg_rewind would take them for an ancestor, although their pages may be newer
 		return engine.Clone, "it had lost the end of its WAL"
 	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:

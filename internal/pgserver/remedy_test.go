@@ -31,6 +31,7 @@ func TestRemedy(t *testing.T) {
 		"crashed":                         {primary(2, 400, false), engine.Rewind},
 		"lost the end of its WAL":         {but(primary(2, 400, true), func(d *local) { d.end = 499 }), engine.Clone},
 		"had more than the primary":       {but(standby(2, 400), func(d *local) { d.end = 501 }), engine.Clone},
+		"failed as the primary":           {but(primary(2, 400, true), func(d *local) { d.suspect = true }), engine.Clone},
 		"crashed long ago":                {primary(1, 40, false), engine.Clone},
 		"a primary on the same timeline":  {primary(4, 600, true), engine.Clone},
 		"a primary of another lineage":    {but(primary(2, 400, true), func(d *local) { d.lineage = "other" }), engine.Clone},

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -253,6 +254,18 @@ func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 	}
 	row := rows[0]
 	return engine.Replay{Streaming: row[0] == "true", Starved: row[1] == "true", Paused: row[2] == "true", Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
+}
+
+// lastCommit returns the time of the newest commit that the standby has replayed; zero if it does not say.
+func (l Layout) lastCommit(ctx context.Context) time.Time {
+	rows, err := l.Ask(ctx, "SELECT coalesce(floor(extract(epoch FROM pg_last_xact_replay_timestamp())), 0)::bigint")
+	if err != nil {
+		return time.Time{}
+	}
+	if seconds, _ := strconv.ParseInt(rows[0][0], 10, 64); seconds > 0 {
+		return time.Unix(seconds, 0).UTC()
+	}
+	return time.Time{}
 }
 
 // Recovering returns the beginning of the segment that the standby reads or waits for; 0 if that is unknown. It needs no session.

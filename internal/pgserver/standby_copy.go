@@ -25,7 +25,9 @@ const copyTimeout = 5 * time.Minute
 // Release makes sure that no server runs on the data, and marks them as garbage for when the replica is not wanted any more.
 // rule is from a State in which another node is the primary.
 func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
-	if err := s.m.endOthers(ctx, s.In); err != nil {
+	hurried := s.In
+	hurried.Spec.Grace = time.Second // a former primary has had its time, and may hang
+	if err := s.m.endOthers(ctx, hurried); err != nil {
 		return err
 	}
 	if s.Runs() {

@@ -3,6 +3,7 @@ package pgserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -14,6 +15,15 @@ const (
 	vitalsTimeout = 2 * time.Second // for a session; one that takes longer waits for a lock or for its turn
 	greetTimeout  = 7 * time.Second
 )
+
+// lostDatabases names those that would refuse every session for lack of their files. A session in each would cost too much.
+const lostDatabases = `(SELECT coalesce(string_agg(datname, ', '), '') FROM pg_database WHERE datallowconn AND datconnlimit <> -2
+	AND dattablespace = (SELECT oid FROM pg_tablespace WHERE spcname = 'pg_default') AND EXISTS (SELECT FROM unnest('{PG_VERSION,pg_filenode.map}'::text[]) file
+		WHERE coalesce((pg_stat_file(format('base/%s/%s', oid, file), true)).size, 0) = 0))`
+
+func filesLost(databases string) error {
+	return fmt.Errorf("it has lost the files of %.200s", databases)
+}
 
 // Vitals implements engine.Member. It writes no WAL.
 func (l Layout) Vitals(ctx context.Context) state.Vitals {
@@ -27,8 +37,10 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
 	defer cancel()
 	rows, err := l.Ask(brief, `SELECT pg_current_wal_flush_lsn(),
-		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event ~* '^wal(init)?(sync|write)$')`)
+		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event ~* '^wal(init)?(sync|write)$'), `+lostDatabases)
 	switch {
+	case err == nil && rows[0][2] != "":
+		return state.Vitals{Fault: filesLost(rows[0][2]).Error()}
 	case err == nil && rows[0][1] == "true":
 		return state.Vitals{Stall: "its disk does not take the WAL", Progress: rows[0][0]}
 	case err == nil || isForLoad(err) && brief.Err() == nil:

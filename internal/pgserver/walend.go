@@ -63,6 +63,7 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	if c.Standby {
 		brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
 		replay, _ := l.Replay(brief) // it only saves reading what has been replayed
+		c.LastCommit = l.lastCommit(brief)
 		cancel()
 		w.end = max(w.end, uint64(replay.Position))
 	}

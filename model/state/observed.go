@@ -1,6 +1,9 @@
 package state
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // What nodes see of their servers. None of it is in State: package reconcile decides by it.
 
@@ -12,6 +15,8 @@ type ServerCopy struct {
 	End      uint64 `json:"end,omitempty"`      // of their WAL, in bytes
 	Standby  bool   `json:"standby,omitempty"`  // they are a replica's
 	Clean    bool   `json:"clean,omitempty"`    // they are a primary's that was shut down
+	// LastCommit is the time of the newest commit that a standby has replayed; zero if that is unknown.
+	LastCommit time.Time `json:"last_commit,omitzero"`
 }
 
 // Compare orders two copies of one lineage by how much of the newest history they have.
