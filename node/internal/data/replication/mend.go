@@ -15,7 +15,7 @@ import (
 )
 
 // stopPatience is how long a former primary is left to its own instance's stop.
-const stopPatience = time.Minute
+const stopPatience = 15 * time.Second
 
 // mend asks the primary about data that are not in sync, and does what they need.
 func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Server, seen engine.Symptoms) error {
@@ -37,6 +37,8 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 		r.trouble.misreads = 0
 	}
 	switch {
+	case d.Remedy == engine.Follow && r.trouble.misreads >= maxFailures: // it may run on what it has in memory; its next start decides
+		return cmp.Or(r.stop(ctx), fmt.Errorf("its data cannot be read: %w", d.Unreadable))
 	case d.Remedy == engine.Follow && seen.Replay.Streaming:
 		r.problem = ""
 		return nil

@@ -31,7 +31,11 @@ func (r *replica) promotion(ctx context.Context, s *state.State) (_ state.Promot
 
 // promote ends the stream, and asks for the custody. If that is refused, a later pass streams again.
 func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, c state.Promote) error {
-	if err := standby.CheckPromotion(ctx); err != nil { // it stays in the record: the cause may pass, and no other copy may be left
+	err := standby.CheckPromotion(ctx)
+	if err != nil && role == engine.Replica && standby.Runs() && r.stop(ctx) == nil { // its shutdown writes out what it has in memory
+		err = standby.CheckPromotion(ctx)
+	}
+	if err != nil { // it stays in the record: the cause may pass, and no other copy may be left
 		return fmt.Errorf("its data cannot be promoted: %w", err)
 	}
 	if standby.Runs() && role != engine.Replica {

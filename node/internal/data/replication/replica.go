@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -158,7 +159,7 @@ func (r *replica) keep(ctx context.Context, s *state.State) error {
 		return err
 	}
 	r.trouble.since = cmp.Or(r.trouble.since, time.Now())
-	d := engine.Symptoms{Role: role, Rewound: r.trouble.rewound}
+	d := engine.Symptoms{Role: role, Rewound: r.trouble.rewound, Suspect: slices.Contains(s.Replication.At(r.component).Suspects, r.cfg.Node)}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	switch {
 	case role != engine.Replica && me.Status != state.Async, role == engine.NoData && me.Whole:

@@ -96,7 +96,7 @@ func TestPromotion(t *testing.T) {
 		"the standby does not answer":  {failing: "replay", steps: "check reserve detach stop promote"},
 		"nothing ends the stream":      {failing: "detach stop", steps: "check reserve detach stop"},
 		"no WAL is kept for the other": {failing: "reserve", steps: "check reserve detach promote"},
-		"the data are damaged":         {failing: "check", steps: "check"},
+		"the data are damaged":         {failing: "check", steps: "check stop check"},
 		"the data are gone":            {lost: true, steps: "stop mark-async"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

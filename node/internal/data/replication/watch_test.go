@@ -74,3 +74,16 @@ func TestReplicaThatHadMoreIsSaved(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestReplicaWithUnreadableDataIsRestarted(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.Sync("n2")
+	s.n2.diagnosis = engine.Diagnosis{Remedy: engine.Follow, Unreadable: errInjected}
+	for pass := 1; pass <= maxFailures; pass++ {
+		steps, problem := s.n2.pass(), s.record().Replicas[0].Problem
+		if proven := pass == maxFailures; strings.HasSuffix(steps, "stop") != proven || (problem != "") != proven {
+			t.Errorf("pass %d: %q, with the problem %q", pass, steps, problem)
+		}
+	}
+}
