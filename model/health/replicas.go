@@ -37,6 +37,9 @@ func ReplicaTrouble(s *state.State, replica state.Replica, lags Lags) string {
 // Failover says what becomes of a server with replicas whose node is down, and whether that needs no person.
 func Failover(s *state.State, component string) (outlook string, automatic bool) {
 	heir := state.Heir(s, component)
+	if best, _ := s.Replication.At(component).Replica(cmp.Or(reconcile.BestCopies(s, component, nil)...)); best.HasAll() {
+		heir = best
+	}
 	switch name := s.NodeName(heir.Node); {
 	case heir.Node == "":
 		return "no replica is in sync", false
@@ -44,6 +47,8 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 		return "the replica on " + name + " may lack commits", false
 	case s.Nodes.At(heir.Node).Down:
 		return "the replica that is in sync is on " + name + ", which is down too", false
+	case heir.Problem != "":
+		return "the replica that is in sync, on " + name + ", fails too", false
 	case !s.PolicyOf(component).FailsOver():
 		return "the replica on " + name + " is in sync, but the model leaves its promotion to you", false
 	}
@@ -103,7 +108,7 @@ func failingPrimary(s *state.State, r *state.Instance) Problem {
 	case reachable && !s.PolicyOf(r.CustodyKey()).FailsOver():
 		outlook = "the model leaves the promotion of the replica on " + other + " to you"
 	case reachable:
-		outlook = "the replica on " + other + " has trouble of its own"
+		outlook, hint = "the replica on "+other+" has trouble of its own", hint+" --dry-run"
 	case reconcile.WaitsForAReplica(all):
 		outlook, hint = "start "+cmp.Or(other, "that node")+", or go on without what it has", hint+" --to "+node+" --dry-run"
 	default:

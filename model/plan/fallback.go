@@ -55,6 +55,8 @@ func describeAttempt(s *state.State, component string) string {
 func (p *Plan) describeTimeline(s *state.State, old, r state.InstanceSpec) string {
 	switch c := s.Custody.At(r.CustodyKey()); {
 	case c.Timeline != r.Spec.Timeline:
+	case s.Replication.At(r.CustodyKey()).Forks:
+		return "commits that this copy lacks are lost"
 	case c.TakingOver():
 		return describeAttempt(s, r.CustodyKey())
 	case c.Node != "" && state.Abandoned(s, old):

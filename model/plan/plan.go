@@ -224,7 +224,9 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			c.Action, c.Reasons = ActRestart, p.differences(s, *old, r, now, wanted)
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.whyLeft(s, old.Service, old.Node)}
-			if how := describeMove(s, *old, r); how != "" {
+			if how := describeMove(s, *old, r); how != "" && (r.Replicates || r.Carrier != "") && c.Reasons[0] == mayNotStay(s, old.Node) {
+				c.Reasons[0] = how // a person, or a failure of the server, may have moved it
+			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
@@ -288,7 +290,11 @@ func (p *Plan) whyLeft(s *state.State, service, node string) string {
 	if why := p.Moved[movedKey(service, node)]; why != "" {
 		return fmt.Sprintf("it cannot stay on %s: %s", n.Name, why)
 	}
-	return fmt.Sprintf("node %s may not run it any more", n.Name)
+	return mayNotStay(s, node)
+}
+
+func mayNotStay(s *state.State, node string) string {
+	return fmt.Sprintf("node %s may not run it any more", s.NodeName(node))
 }
 
 // notInModel is the default reason for stopping all instances of a service: see StopsBecause.

@@ -30,6 +30,20 @@ func Nominee(s *state.State, component string, copies Copies) string {
 	return best
 }
 
+// WithBestCopy returns a copy of s for a plan that gives up a server's primary. Replicas whose data are damaged count for nothing in it.
+// If that leaves none that is up and has every commit, it has the Nominee.
+func WithBestCopy(s *state.State, component string, copies Copies) *state.State {
+	all, then := s.Replication.At(component), *s
+	all.Replicas = slices.Clone(all.Replicas)
+	for i, x := range all.Replicas {
+		if copies[x.Node].Fault != "" {
+			all.Replicas[i].Status, all.Replicas[i].Whole, all.Replicas[i].Unproven = state.Async, false, false
+		}
+	}
+	then.Replication = s.Replication.Set(component, all)
+	return then.WithNominee(component, Nominee(&then, component, copies))
+}
+
 // PromoteRequest is a person's request to give a server another primary.
 type PromoteRequest struct {
 	System, Service string
@@ -60,7 +74,7 @@ func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 		_, server, _ := state.SplitCustodyKey(r.Carrier)
 		r, err = StateInstance(s, system, server)
 	}
-	if err == nil && !r.Replicates {
+	if r.Service != "" && !r.Replicates {
 		err = &Refusal{Message: service + " is no server with a primary", Hint: `Only type = "postgresql" has replicas. For other data, see isonomia restore --take-over.`}
 	}
 	return r, err

@@ -109,3 +109,21 @@ func TestSuspectsSucceedOnlyAfterLostWAL(t *testing.T) {
 		}
 	}
 }
+
+func TestTakeOverPassesOverADamagedReplica(t *testing.T) {
+	t.Parallel()
+	sound, damaged := state.ServerCopy{Lineage: "ours", Timeline: 1, End: 1 << 30, Standby: true}, state.ServerCopy{Fault: "bad"}
+	for want, copies := range map[string]reconcile.Copies{
+		"id-n2": {"id-n2": sound, "id-n3": sound}, "id-n3": {"id-n2": damaged, "id-n3": sound}, "": {"id-n2": damaged, "id-n3": damaged},
+	} {
+		c := modeltest.NewReplicated(t, "replicas = 2")
+		chain := c.AddSnapshot("pg", state.Snapshot{ID: "chain", Archive: state.Archive{Chain: "c", Lineage: "ours", LastWAL: "000000010000000000000002"}})
+		c.Must(state.HoldSnapshots{Node: "id-n3", Items: []state.HeldSnapshot{{Key: chain.Key(), ID: chain.ID}}})
+		c.Sync("n2")
+		c.Fenced("n1")
+		p, err := reconcile.PlanRestore(reconcile.WithBestCopy(c.S, modeltest.Server, copies), reconcile.RestoreRequest{System: "default", Service: "pg", TakeOver: true})
+		if err != nil || p.Heir.Node != want || p.Heir.Unproven != (want == "id-n3") || (p.Source.ID == chain.ID) != (want == "") {
+			t.Errorf("want %q: %+v from %q, %v", want, p.Heir, p.Source.ID, err)
+		}
+	}
+}

@@ -120,7 +120,10 @@ func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (ap
 	req.System = systemOf(req.System)
 	n.awaitStart(ctx, req)
 	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
-		return restorePlan(n.withNomineeOf(ctx, s, req), req)
+		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
+		r, _ := reconcile.StateInstance(s, req.System, req.Service) // without it there is no promotion
+		n.warnOfHeir(ctx, s, r.DataKey(), &p)
+		return p, err
 	})
 }
 

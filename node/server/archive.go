@@ -1,6 +1,7 @@
 package server
 
 import (
+	"archive/tar"
 	"cmp"
 	"context"
 	"errors"
@@ -130,7 +131,11 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 // receive passes an upload for an instance to store. What is for a database is checked on the way.
 func receive(s *state.State, r state.Instance, upload io.Reader, store dumps.Store) (warnings []string, err error) {
 	if !dumps.Takes(r.Spec.Type) {
-		return nil, store("", upload)
+		if err = store("", upload); r.Replicates && errors.Is(err, tar.ErrHeader) {
+			err = &api.Error{Code: api.CodeUsage, Message: r.Service + " is a server, and takes only the tar archive of a data directory",
+				Hint: "To import a dump, name the service of its database."}
+		}
+		return nil, err
 	}
 	node := s.Nodes.At(r.Node)
 	to := dumps.Target{Type: r.Spec.Type, Server: plan.ServerOf(r.InstanceSpec).VersionOn(node), Locale: types.Locale.In(r.Spec.Settings)}

@@ -41,7 +41,9 @@ func (n *Server) previewPromotion(ctx context.Context, req api.PromoteRequest) (
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	return promotePlan(s, d, req.Force)
+	p, err := promotePlan(s, d, req.Force)
+	n.warnOfHeir(ctx, s, d.Instance.CustodyKey(), &p)
+	return p, err
 }
 
 func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.ActionPlan, error) {

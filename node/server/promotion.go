@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -40,7 +42,25 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 
 func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
 	if d.Heir.Unproven {
-		p.warnf("the services that use %s restart; what only other nodes have is kept as a stray snapshot when they are back", d.Instance.Service)
+		p.warnf("the services that use %s restart; what only other nodes have stays there, or is saved as a stray snapshot when they are back", d.Instance.Service)
+	}
+}
+
+// warnOfHeir adds to the plan of a promotion how far its copy goes, and what is wrong with its node.
+func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component string, p *api.ActionPlan) {
+	if p.Promotion == nil {
+		return
+	}
+	node, _ := memberNamed(s, p.Promotion.Node) // the plan is of this State
+	replica, _ := s.Replication.At(component).Replica(node.ID)
+	if trouble := cmp.Or(replica.Problem, node.Sick); trouble != "" {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the server may fail on %s: %s", node.Name, trouble))
+	}
+	if !p.Promotion.Unproven {
+		return
+	}
+	if last := n.cfg.Agent.Replication.Survey(ctx, component, []string{node.ID}, surveyTimeout)[node.ID].LastCommit; !last.IsZero() {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the newest commit on %s is of %s; any later one is lost", node.Name, last.Format(time.RFC3339)))
 	}
 }
 
@@ -62,11 +82,27 @@ func (n *Server) survey(ctx context.Context, s *state.State, component string) r
 // withNominees returns s with the best copy of each server whose primary is on a node that is given up, for a plan.
 func (n *Server) withNominees(ctx context.Context, s *state.State, givenUp func(component, node string) bool) *state.State {
 	for component, all := range s.Replication.All() {
-		if heir := state.Heir(s, component); givenUp(component, all.Primary) && (!heir.HasAll() || s.Nodes.At(heir.Node).Down) {
-			s = s.WithNominee(component, reconcile.Nominee(s, component, n.survey(ctx, s, component)))
+		if givenUp(component, all.Primary) {
+			s = reconcile.WithBestCopy(s, component, n.survey(ctx, s, component))
 		}
 	}
 	return s
+}
+
+// checkHeirs refuses to remove the node of a primary if the log would then give its place to a replica that the plan has found damaged.
+func checkHeirs(logged, planned *state.State, removed state.Node) error {
+	for component, all := range logged.Replication.All() {
+		heir := state.Heir(logged, component)
+		if found, _ := planned.Replication.At(component).Replica(heir.Node); all.Primary == removed.ID && heir.HasAll() && !found.HasAll() {
+			system, service, _ := state.SplitCustodyKey(component)
+			hint := fmt.Sprintf("See isonomia status --system %s.", system)
+			if removed.Down {
+				hint = fmt.Sprintf("Take the server over first: isonomia restore %s --take-over --dry-run --system %s.", service, system)
+			}
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the replica of %s on %s is damaged", service, logged.NodeName(heir.Node)), Hint: hint}
+		}
+	}
+	return nil
 }
 
 // nominate records an heir that only a plan has named, and returns it as the log has it.

@@ -43,7 +43,11 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	had := plan.TrustIn(ParseModel, s).ReadableBy(node.ID)
+	logged := s
 	s = n.withNominees(r.Context(), s, func(_, primary string) bool { return primary == node.ID })
+	if err := checkHeirs(logged, s, node); err != nil {
+		return nil, err
+	}
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, had.Secrets...),
 		Data: had.Data, Certificates: had.Certificates,
 		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: exposedAPITokens(s, node)}
