@@ -122,7 +122,14 @@ var failoverFaults = map[string]func(*failoverRound){
 	"lost-wal":            func(r *failoverRound) { r.loseWAL(); r.outliveServer() },
 	"held-up-replica":     func(r *failoverRound) { r.holdUpReplicas(); r.powerOff(r.primary); r.survive() },
 	"shutdown":            func(r *failoverRound) { r.primary.PowerFails(); r.powerOff(r.primary); r.survive() },
-	"promote":             func(r *failoverRound) { r.promote() },
+	"lost-database":       func(r *failoverRound) { r.loseDatabase(); r.outliveServer() },
+	"damaged-replica": func(r *failoverRound) { // its standby runs on
+		serverOn{r.replicas[0], system}.wipe("global/pg_control", 0)
+		r.linger(fenceTime / 4)
+		r.powerOff(r.primary)
+		r.linger(2 * fenceTime)
+	},
+	"promote": func(r *failoverRound) { r.promote() },
 	"during-promotion": func(r *failoverRound) {
 		r.fell(r.primary)
 		heir := r.awaitHeir()

@@ -5,6 +5,7 @@ package testcluster
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,13 @@ func (r *failoverRound) loseWAL() {
 	r.primary.PowerOff()
 	forget()
 	r.primary.PowerOn()
+}
+
+// loseDatabase deletes the directory of db under the running primary.
+func (r *failoverRound) loseDatabase() {
+	rows, err := r.ask(r.primary, "SELECT oid FROM pg_database WHERE datname = 'db'")
+	succeeded(r.t, err)
+	succeeded(r.t, os.RemoveAll(r.serverPath(r.primary, "live/base/"+rows[0][0])))
 }
 
 // holdUpReplicas gives each a query for which its replay waits without a limit.

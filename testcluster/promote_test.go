@@ -25,13 +25,18 @@ func startServerPair(t *testing.T, more string) *serverPair {
 	c := real(t, 3)
 	c.AwaitVoters(3)
 	p := &serverPair{t: t, c: c, home: c.Node(0)}
-	server := carrierService(fmt.Sprintf("replicas = 1\nconstraint { expression = node.name != %q }\n%s", p.home.Name, more))
-	deployed(t, p.home.DeployDir(carriedModel(t, server+carriedClient+fmt.Sprintf("distribution {\n  pin = { client = [%q] }\n}\n", p.home.Name))))
+	p.deploy("replicas = 1\n" + more)
 	if p.primary, p.replica = c.Node(1), c.Node(2); where(t, c, "postgres").Node != p.primary.Name {
 		p.swap()
 	}
 	awaitReplica(t, c, p.replica)
 	return p
+}
+
+func (p *serverPair) deploy(body string) {
+	p.t.Helper()
+	server := carrierService(fmt.Sprintf("constraint { expression = node.name != %q }\n%s", p.home.Name, body))
+	deployed(p.t, p.home.DeployDir(carriedModel(p.t, server+carriedClient+fmt.Sprintf("distribution {\n  pin = { client = [%q] }\n}\n", p.home.Name))))
 }
 
 func (p *serverPair) swap() { p.primary, p.replica = p.replica, p.primary }
@@ -51,17 +56,10 @@ func (p *serverPair) awaitHint(code, text string) (words []string) {
 	return words
 }
 
-// awaitStrays waits until so many copies have been saved.
-func (p *serverPair) awaitStrays(want int) {
-	p.t.Helper()
-	Await(p.t, "stray snapshots", smokeTimeout, func() error {
-		var all []api.Snapshot
-		err := p.home.Query(p.t.Context(), &all, "snapshots", "postgres")
-		if strays := slices.DeleteFunc(all, func(s api.Snapshot) bool { return !s.Stray }); len(strays) != want {
-			return errors.Join(err, fmt.Errorf("%+v", strays))
-		}
-		return nil
-	})
+func (p *serverPair) strays() int {
+	var all []api.Snapshot
+	succeeded(p.t, p.home.Query(p.t.Context(), &all, "snapshots", "postgres"))
+	return len(slices.DeleteFunc(all, func(s api.Snapshot) bool { return !s.Stray }))
 }
 
 // TestPromote_Long switches over, replaces a primary that hangs, and then goes on with a replica that lacks a commit.
@@ -87,13 +85,18 @@ func TestPromote_Long(t *testing.T) {
 	p.c.Heal()
 	p.awaitHint("failover_blocked", "no replica is in sync")
 	Await(t, "the plan", smokeTimeout, func() error { return cli(t, p.home, "promote", "postgres", "--dry-run").Failure() })
-	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits")
+	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits", "the newest commit on "+p.replica.Name, "commits that this copy lacks are lost")
 	p.swap()
 	addItem(t, p.home, 1002)
+	p.deploy("replicas = 0") // so that no clone saves what the former primary has
+	before := p.strays()
 	p.replica.Revive()
-	p.awaitStrays(1)
-	awaitReplica(t, p.c, p.replica)
-	awaitReads(t, p.replica, 1003)
+	Await(t, "gc to save the lost commit", smokeTimeout, func() error {
+		if r := cli(t, p.home, "gc", "--yes"); p.strays() == before {
+			return fmt.Errorf("%+v", r)
+		}
+		return nil
+	})
 }
 
 // crashBoth cuts the power of both nodes. The primary's comes back, without the last commit.
