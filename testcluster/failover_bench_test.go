@@ -45,16 +45,13 @@ func BenchmarkPostgreSQLPowerOff(b *testing.B) {
 func BenchmarkPostgreSQLFailedDisk(b *testing.B) {
 	l, m := startFailoverLab(b, measuredSetup, WithoutInvariants(), WithSyncCounters()), medians{}
 	for range benchRounds {
-		for _, name := range []string{"disk-s", "power-off-s"} {
-			strike := l.primary.PowerOff
-			if name == "disk-s" {
-				strike = l.primary.BreakDisk
-			}
-			m.add(name, l.timeOutage(strike)().Seconds())
-			l.primary.PowerOff()
-			l.primary.PowerOn()
-			l.verify()
-		}
+		m.add("disk-s", l.timeOutage(l.primary.BreakDisk)().Seconds())
+		l.primary.PowerOff()
+		l.primary.PowerOn()
+		l.verify()
+		m.add("power-off-s", l.timeOutage(l.primary.PowerOff)().Seconds())
+		l.primary.PowerOn()
+		l.verify()
 	}
 	b.Logf("%.1f after a failed disk, %.1f after a power cut", m["disk-s"], m["power-off-s"])
 	m.add("disk/power-off", m.of("disk-s")/m.of("power-off-s"))

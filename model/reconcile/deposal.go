@@ -11,10 +11,11 @@ import (
 const SuspectPatience = 10 * time.Minute
 
 // Successors returns the nodes that could take the place of a living primary without a person, and lose nothing; the best first.
-// There are no suspects among them, so a fault that follows the primary tries each node once. Lost WAL is no such fault.
+// There are no suspects among them, so a fault that follows the primary tries each node once. Lost WAL and a broken disk
+// are no such faults.
 func Successors(s *state.State, component string) []string {
 	all := s.Replication.At(component)
-	cannotStay := all.Behind || isLeaving(s, component)
+	cannotStay := all.Behind || s.Nodes.At(all.Primary).HasBrokenDisk() || isLeaving(s, component)
 	return slices.DeleteFunc(BestCopies(s, component, nil), func(id string) bool {
 		replica, _ := all.Replica(id)
 		return !replica.HasAll() || replica.Problem != "" || s.Nodes.At(id).Sick != "" || slices.Contains(all.Suspects, id) && !cannotStay

@@ -92,9 +92,10 @@ func TestDeposalKeepsEveryCopy(t *testing.T) {
 }
 
 // A primary goes back to a node on which it has just failed only if it can never start where it is.
-func TestSuspectsSucceedOnlyAfterLostWAL(t *testing.T) {
+func TestSuspectsSucceedOnlyWhereAPrimaryCannotStay(t *testing.T) {
 	t.Parallel()
-	for ahead, want := range map[string]bool{"": false, "n1": true} {
+	type trouble struct{ ahead, sick string }
+	for k, want := range map[trouble]bool{{}: false, {ahead: "n1"}: true, {sick: "disk full"}: false, {sick: state.SickFails + " at /"}: true} {
 		c := modeltest.NewReplicated(t, "replicas = 1")
 		c.Sync("n2")
 		c.FailPrimary("")
@@ -103,9 +104,10 @@ func TestSuspectsSucceedOnlyAfterLostWAL(t *testing.T) {
 		c.Decide()
 		c.Settle()
 		c.Sync("n1")
-		c.FailPrimary(ahead)
+		c.Sick("n2", k.sick)
+		c.FailPrimary(k.ahead)
 		if c.Decide(); c.S.Replication.At(modeltest.Server).Deposed != want {
-			t.Errorf("with %q ahead: %+v", ahead, c.S.Replication.At(modeltest.Server))
+			t.Errorf("%+v: %+v", k, c.S.Replication.At(modeltest.Server))
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
@@ -86,7 +87,7 @@ func (c check) diagnose(dir string, wasFull bool) health {
 	}
 	switch {
 	case c.ReadOnly || errors.Is(c.err, syscall.EROFS):
-		return health{problem: readOnly, text: fmt.Sprintf("disk read-only at %s", dir), noWrites: true}
+		return health{problem: readOnly, text: fmt.Sprintf("%s at %s", state.SickReadOnly, dir), noWrites: true}
 	case c.stall > stallLimit:
 		return health{problem: stalling, text: fmt.Sprintf("disk stalls: a write at %s has taken more than %v", dir, stallLimit), noWrites: true}
 	case IsFull(c.err) || c.Size > 0 && c.Free < bytes:
@@ -94,7 +95,7 @@ func (c check) diagnose(dir string, wasFull bool) health {
 	case c.Inodes > 0 && c.InodesFree < inodes:
 		return health{problem: full, text: fmt.Sprintf("disk full: %d inodes free of %d at %s", c.InodesFree, c.Inodes, dir)}
 	case c.err != nil:
-		return health{problem: failing, text: fmt.Sprintf("disk fails at %s: %s", dir, errnoText(c.err)), noWrites: true}
+		return health{problem: failing, text: fmt.Sprintf("%s at %s: %s", state.SickFails, dir, errnoText(c.err)), noWrites: true}
 	}
 	return health{}
 }
