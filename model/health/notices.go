@@ -86,7 +86,7 @@ func (al Alerting) reminder(r state.Receiver, known []state.Alert, last time.Tim
 	oldest := slices.MinFunc(known, func(a, b state.Alert) int { return a.Fired.Compare(b.Fired) }).Fired
 	roundAt := func(t time.Time) int64 { return int64(t.Sub(oldest) / timing.Repeat) }
 	round = roundAt(al.Now)
-	if round > roundAt(latest(last, al.Watching)) || round > 0 && r.Failure.Reason != "" { // an earlier leader may have failed with it
+	if round > roundAt(latest(last, al.Watching)) || round > max(0, roundAt(last)) && r.Failure.Reason != "" { // an earlier leader may have failed with it
 		return round, true
 	}
 	return 0, false
@@ -141,6 +141,13 @@ func (al Alerting) Delivered(n Notice, failure string) (change state.RecordAlert
 			change.Set = append(change.Set, withDelivery(a, r.Name, state.DeliveryDone))
 		}
 	}
+	return change
+}
+
+// PartlyDelivered is Delivered for a notice that some of a receiver's mailboxes have got, and the others refuse for good.
+func (al Alerting) PartlyDelivered(n Notice, failure string) state.RecordAlerts {
+	change := al.Delivered(n, "")
+	change.Failures = al.Delivered(n, failure).Failures
 	return change
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -29,6 +30,22 @@ type attempt struct {
 	began  time.Time
 	ended  atomic.Bool // err is set
 	err    error
+}
+
+// arrived reports whether the notice needs no further attempt.
+func (at *attempt) arrived() bool {
+	e, failed := errors.AsType[*notify.Error](at.err)
+	return at.err == nil || failed && e.Partial
+}
+
+func (at *attempt) result(al health.Alerting) state.RecordAlerts {
+	switch {
+	case at.err == nil:
+		return al.Delivered(at.notice, "")
+	case at.arrived():
+		return al.PartlyDelivered(at.notice, at.err.Error())
+	}
+	return al.Delivered(at.notice, at.err.Error())
 }
 
 // dispatch starts the deliveries that are due. present has the newest messages of the problems.
@@ -72,7 +89,7 @@ func (a *Alerter) settle(ctx context.Context) {
 			a.cfg.Log.Debug("recording a delivery", "receiver", name, "err", err)
 			return
 		}
-		if l.attempt = nil; at.err == nil {
+		if l.attempt = nil; at.arrived() {
 			l.reached, l.failures = at.began, 0
 			continue
 		}
@@ -87,13 +104,10 @@ func (a *Alerter) settle(ctx context.Context) {
 }
 
 func (a *Alerter) recordAttempt(ctx context.Context, at *attempt) error {
-	al, failure := health.Alerting{State: a.cfg.Known(), Now: time.Now()}, ""
-	if at.err != nil {
-		failure = at.err.Error()
-	}
+	al := health.Alerting{State: a.cfg.Known(), Now: time.Now()}
 	if kept := a.outage.Load(); kept != nil {
 		al.State = withOnly(al.State, *kept)
-		for _, alert := range al.Delivered(at.notice, failure).Set {
+		for _, alert := range at.result(al).Set {
 			a.keepOutage(&alert)
 		}
 		return nil
@@ -101,5 +115,5 @@ func (a *Alerter) recordAttempt(ctx context.Context, at *attempt) error {
 	if a.cfg.Replica.Leader() == "" {
 		return peer.ErrNoLeader
 	}
-	return a.record(ctx, al.Delivered(at.notice, failure))
+	return a.record(ctx, at.result(al))
 }

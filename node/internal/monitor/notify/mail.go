@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"strings"
 
 	"github.com/wneessen/go-mail"
 
@@ -27,9 +28,36 @@ func (t Target) mailServer() (u *url.URL, password string) {
 	return u, cmp.Or(t.Secret, password)
 }
 
+// mail sends a message to each mailbox alone if the server refuses one of them, because the library then sends it to none.
 func (t Target) mail(ctx context.Context, n api.Notification) error {
+	err := t.mailTo(ctx, n, t.To...)
+	if refusalOfMailbox(err) == nil || len(t.To) == 1 {
+		return err
+	}
+	var reasons []string
+	forGood := true
+	for _, to := range t.To {
+		if err := t.mailTo(ctx, n, to); err != nil {
+			refusal := refusalOfMailbox(err)
+			reasons, forGood = append(reasons, t.explain(ctx, err).Reason), forGood && refusal != nil && !refusal.IsTemp()
+		}
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return &Error{Reason: strings.Join(reasons, "; "), Partial: forGood && len(reasons) < len(t.To)}
+}
+
+func refusalOfMailbox(err error) *mail.SendError {
+	if e, ok := errors.AsType[*mail.SendError](err); ok && e.Reason == mail.ErrSMTPRcptTo {
+		return e
+	}
+	return nil
+}
+
+func (t Target) mailTo(ctx context.Context, n api.Notification, mailboxes ...string) error {
 	m := mail.NewMsg(mail.WithNoDefaultUserAgent())
-	if err := errors.Join(m.From(t.From), m.To(t.To...)); err != nil {
+	if err := errors.Join(m.From(t.From), m.To(mailboxes...)); err != nil {
 		return err
 	}
 	m.Subject(n.Title)

@@ -33,6 +33,7 @@ type Error struct {
 	Reason     string
 	Stderr     string        // of a command; only for those who may set the command
 	RetryAfter time.Duration // that the receiver asked for
+	Partial    bool          // all got the message who ever will, so it is not repeated
 }
 
 func (e *Error) Error() string { return e.Reason }

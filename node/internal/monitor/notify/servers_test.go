@@ -90,6 +90,18 @@ func TestMail(t *testing.T) {
 			t.Errorf("%s: %+v, %v", test.url, got, err)
 		}
 	}
+	for refused, partial := range map[string]bool{"gone@example.org": true, "busy@example.org": false} {
+		to := Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{fmt.Sprint("smtp+plain://127.0.0.1:", ports.Plain)},
+			From: "a@example.org", To: []string{refused, "b@example.org"}}}
+		failure, _ := errors.AsType[*Error](to.Send(t.Context(), sample(1, "")))
+		if failure == nil || failure.Partial != partial || !strings.Contains(failure.Reason, refused) {
+			t.Fatalf("with %s: %+v", refused, failure)
+		}
+		var got struct{ To []string }
+		if err := sink.Decode(&got); err != nil || !slices.Equal(got.To, to.To[1:]) {
+			t.Errorf("with %s, the mail went to %q: %v", refused, got.To, err)
+		}
+	}
 }
 
 func startAlertmanager(t *testing.T) (url string) {

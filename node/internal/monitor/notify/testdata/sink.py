@@ -5,6 +5,12 @@ from aiosmtpd.smtp import SMTP, AuthResult
 
 
 class Sink:
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if refusal := {"gone@example.org": "550 no such user", "busy@example.org": "450 try later"}.get(address):
+            return refusal
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, server, session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         print(json.dumps({"To": envelope.rcpt_tos, "Subject": mail["Subject"].strip(), "Type": mail.get_content_type(),
