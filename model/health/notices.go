@@ -103,12 +103,13 @@ func firingFirst(a, b state.Alert) int {
 	return 1
 }
 
-// StopsHeartbeat returns the ids of the alerts that keep a heartbeat from being called. Silences do not count: the
-// heartbeat says that all is well. Nor do failing heartbeats, which could otherwise never recover.
+// StopsHeartbeat returns the ids of the alerts that keep a heartbeat from being called. A silenced one does only if it is critical.
+// Failing heartbeats do not, or they could never recover.
 func (al Alerting) StopsHeartbeat(r state.Receiver) (ids []string) {
 	for id, a := range al.State.Alerts.All() {
 		ofHeartbeat := Code(a.Code) == ReceiverFailing && al.State.Receivers.At(a.Subject).Kind == state.ReceiverHeartbeat
-		if (a.Firing() || a.Gone.IsZero()) && wants(r, a) && !ofHeartbeat {
+		accepted := Severity(a.Severity) != Critical && al.SilenceOf(a) != ""
+		if (a.Firing() || a.Gone.IsZero()) && wants(r, a) && !ofHeartbeat && !accepted {
 			ids = append(ids, id)
 		}
 	}
