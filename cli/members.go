@@ -100,7 +100,7 @@ func memberNote(m api.Member) string {
 	for _, key := range slices.Sorted(maps.Keys(m.Attributes)) {
 		_, notSize := strconv.ParseUint(m.Attributes[key], 10, 64)
 		given := !slices.Contains(state.FactNames(), key) || key == state.AttrDisk && notSize != nil
-		if key != "zone" && key != state.AttrNetwork && key != state.AttrRuntime && key != types.AttrPostgreSQL && given {
+		if key != "zone" && key != state.AttrNetwork && key != state.AttrDiskOutlook && key != state.AttrRuntime && key != types.AttrPostgreSQL && given {
 			parts = append(parts, key+"="+m.Attributes[key])
 		}
 	}

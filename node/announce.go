@@ -65,6 +65,9 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	if lacks := n.agent.Lacks.Still(ctx, have.Attributes[state.AttrLacks]); lacks != "" {
 		now.Attributes[state.AttrLacks] = lacks
 	}
+	if outlook := n.disk.Outlook(); outlook != "" {
+		now.Attributes[state.AttrDiskOutlook] = outlook
+	}
 	if versions := n.agent.Servers.Attribute(); versions != "" && n.cfg.Attributes[state.AttrServerVersions] == "" {
 		now.Attributes[state.AttrServerVersions] = versions
 	}

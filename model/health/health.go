@@ -22,6 +22,7 @@ const (
 	NodeUnreachable    Code = "node_unreachable"
 	NodeAway           Code = "node_away"
 	NodeSick           Code = "node_sick"
+	DiskFilling        Code = "disk_filling"
 	NodeFaulty         Code = "node_faulty"
 	KeeperOutdated     Code = "keeper_outdated"
 	ClockOffset        Code = "clock_offset"
@@ -92,7 +93,7 @@ type Severity string
 
 // Severities.
 const (
-	Critical Severity = "critical" // a service or the cluster does not work
+	Critical Severity = "critical" // a service or the cluster does not work, or data have long had no copy
 	Warning  Severity = "warning"  // it works, with less than it should have
 	Info     Severity = "info"     // it works as it was set up, with a limit worth knowing
 )
@@ -101,7 +102,7 @@ var byUrgency = []Severity{Critical, Warning, Info}
 
 var severities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
-	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
+	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, DiskFilling: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
@@ -217,7 +218,21 @@ type examination struct {
 	repairing map[generationID]bool // the results of repairs
 }
 
+// neglect is how long data may go without a new copy that is due, before that is critical.
+const neglect = 24 * time.Hour
+
+// severityOfGap returns that of a problem for which no new copies have been made since a time.
+func (e *examination) severityOfGap(since time.Time) Severity {
+	if !since.IsZero() && e.seen.Now.Sub(since) > neglect {
+		return Critical
+	}
+	return Warning
+}
+
 func (e *examination) add(p Problem) {
+	if p.Code == BackupTooOld || p.Code == SnapshotFailing || p.Code == ArchiveStuck {
+		p.Severity = e.severityOfGap(p.Since)
+	}
 	p.Severity = cmp.Or(p.Severity, severities[p.Code])
 	e.found = append(e.found, p)
 }

@@ -101,7 +101,13 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 		add(NodeFaulty, n.Name+" no longer applies the log: "+seen.Fault, seeMembers)
 	}
 	if seen.Sick != "" {
-		add(NodeSick, n.Name+" takes nothing new: "+seen.Sick, seeMembers)
+		p := Problem{Code: NodeSick, Node: n.Name, Message: n.Name + " takes nothing new: " + seen.Sick, Hint: seeMembers}
+		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // a stall may pass
+			p.Severity = Critical
+		}
+		e.add(p)
+	} else if outlook := n.Attributes[state.AttrDiskOutlook]; outlook != "" {
+		add(DiskFilling, "the disk of "+n.Name+" "+PlainText(outlook, maxAlertText), "isonomia gc")
 	}
 	if n.HasOldKeeper() {
 		add(KeeperOutdated, "the keeper on "+n.Name+" is too old to be replaced in place: it enforces no limits, and updates there interrupt clients; "+

@@ -49,6 +49,7 @@ func nodeInfo(m *config.Model, n state.Node) NodeInfo {
 		info.Attributes[k] = Value{v, FromNode}
 	}
 	delete(info.Attributes, state.AttrNetwork)
+	delete(info.Attributes, state.AttrDiskOutlook)
 	delete(info.Attributes, state.AttrRuntime)
 	delete(info.Attributes, types.AttrPostgreSQL)
 	if m != nil {

@@ -1,9 +1,6 @@
 package state
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // A primary whose node lives is replaced in two steps. Depose freezes the replicas that its commits wait for, so whatever it
 // still acknowledges is on each of them. Then one of them is promoted, without any help from the old node. Since Version 13.
@@ -42,17 +39,6 @@ func (ReportPrimary) command() {}
 func (Depose) command()        {}
 func (Acquit) command()        {}
 func (Nominate) command()      {}
-
-// Node.Sick begins with one of these if the disk itself has failed, whatever was written to it.
-const (
-	SickFails    = "disk fails"
-	SickReadOnly = "disk read-only"
-)
-
-// HasBrokenDisk reports whether the node has said so.
-func (n Node) HasBrokenDisk() bool {
-	return strings.HasPrefix(n.Sick, SickFails) || strings.HasPrefix(n.Sick, SickReadOnly)
-}
 
 // replicationAt returns a server's record if it has the given revision, or else the refusal.
 func replicationAt(s *State, component string, base uint64) (all Replication, refused Result) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	problems "github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -91,9 +92,9 @@ func (c check) diagnose(dir string, wasFull bool) health {
 	case c.stall > stallLimit:
 		return health{problem: stalling, text: fmt.Sprintf("disk stalls: a write at %s has taken more than %v", dir, stallLimit), noWrites: true}
 	case IsFull(c.err) || c.Size > 0 && c.Free < bytes:
-		return health{problem: full, text: fmt.Sprintf("disk full: %s free of %s at %s", units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: IsFull(c.err)}
+		return health{problem: full, text: fmt.Sprintf("%s: %s free of %s at %s", state.SickFull, units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: IsFull(c.err)}
 	case c.Inodes > 0 && c.InodesFree < inodes:
-		return health{problem: full, text: fmt.Sprintf("disk full: %d inodes free of %d at %s", c.InodesFree, c.Inodes, dir)}
+		return health{problem: full, text: fmt.Sprintf("%s: %d inodes free of %d at %s", state.SickFull, c.InodesFree, c.Inodes, dir)}
 	case c.err != nil:
 		return health{problem: failing, text: fmt.Sprintf("%s at %s: %s", state.SickFails, dir, errnoText(c.err)), noWrites: true}
 	}
@@ -144,12 +145,13 @@ type Watch struct {
 	written time.Time  // when a check tried to write last
 	last    check
 	health  health
+	filling problems.Filling
 }
 
 // New returns a Watch whose disk counts as healthy until Run has found something else.
 func New(cfg Config) *Watch { return &Watch{cfg: cfg, changed: make(chan struct{}, 1)} }
 
-// Changed returns a channel that signals when the result of Sick changes. It supports one reader.
+// Changed returns a channel that signals when the result of Sick or Outlook changes. It supports one reader.
 func (w *Watch) Changed() <-chan struct{} { return w.changed }
 
 // Sick returns what is wrong with the disk, for people; "" if nothing is.
@@ -157,6 +159,13 @@ func (w *Watch) Sick() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.health.text
+}
+
+// Outlook returns the value of state.AttrDiskOutlook.
+func (w *Watch) Outlook() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.filling.Outlook()
 }
 
 // Run checks the disk until ctx ends.
@@ -218,7 +227,11 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 	}
 	was = w.health
 	w.health = was.after(c, w.cfg.Dir, now)
-	if w.health.text != was.text {
+	outlook := w.filling.Outlook()
+	if c.Size > 0 {
+		w.filling = w.filling.After(now, c.Size, c.Free, reserve(c.Size))
+	}
+	if w.health.text != was.text || w.filling.Outlook() != outlook {
 		select {
 		case w.changed <- struct{}{}:
 		default:
