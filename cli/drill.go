@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -21,12 +22,12 @@ func newDrillCommand(c *console) *cobra.Command {
 			"compare the amount of its data with earlier drills. The running service is not touched.\n\n" +
 			"The exit code is 1 if the drill failed, could not be tried, or found that the data have shrunk. A drill that has\n" +
 			"begun goes on without this command, and isonomia events has its result.",
-		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink",
+		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink\n  isonomia drill db --exempt jobs",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Service = args[0]
-			if accept {
+			if accept || len(req.Exempt)+len(req.Watch) > 0 {
 				return c.acceptShrink(cmd.Context(), client, req)
 			}
 			result, err := c.followDrill(cmd.Context(), client, req)
@@ -41,8 +42,10 @@ func newDrillCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
 	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")
 	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "run no drill, but accept the loss of data that the last one found")
+	cmd.Flags().StringArrayVar(&req.Exempt, "exempt", nil, "run no drill, but let this `TABLE` shrink from now on, as a queue does (repeatable)")
+	cmd.Flags().StringArrayVar(&req.Watch, "watch", nil, "run no drill, but end the exemption of this `TABLE` (repeatable)")
 	for _, flag := range []string{"random", "remote", "node"} {
-		cmd.MarkFlagsMutuallyExclusive("accept-shrink", flag)
+		cmd.MarkFlagsMutuallyExclusive("accept-shrink", "exempt", "watch", flag)
 	}
 	return cmd
 }
@@ -78,7 +81,7 @@ func (c *console) showDrill(d api.Drill) error {
 			c.sayf("%s", oneLine(line))
 		}
 		if d.Verdict == api.DrillShrunk {
-			c.sayf("If that is wanted: isonomia drill %s --accept-shrink", oneLine(d.Service))
+			c.sayf("If that is wanted: isonomia drill %s --accept-shrink; for a queue, --exempt TABLE", oneLine(d.Service))
 		}
 	} else if err := c.printJSON(d); err != nil {
 		return err
@@ -96,6 +99,8 @@ func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.
 		return err
 	case c.json:
 		return c.printJSON(accepted)
+	case len(req.Exempt)+len(req.Watch) > 0:
+		c.sayf("The tables of %s that may shrink: %s.", oneLine(req.Service), cmp.Or(oneLine(strings.Join(accepted.Exempt, ", ")), "none"))
 	case accepted.Shrink == "":
 		c.sayf("No drill has found that the data of %s have shrunk.", oneLine(req.Service))
 	default:

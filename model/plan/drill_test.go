@@ -101,3 +101,30 @@ func TestTheNextDrill(t *testing.T) {
 		}
 	}
 }
+
+func TestQueuesMayEmpty(t *testing.T) {
+	t.Parallel()
+	record := state.Drills{Peak: state.Amounts{"bytes": 1 << 20, "rows.orders": 5000, "rows.mails": 3, "rows.jobs": 400},
+		Latest: state.Amounts{"bytes": 1 << 19, "rows.orders": 5000, "rows.mails": 0, "rows.jobs": 0}}
+	want := func(shrink string) {
+		t.Helper()
+		if got := plan.Shrink(record); got != shrink {
+			t.Errorf("%q, want %q", got, shrink)
+		}
+	}
+	want("table jobs went from 400 to 0 rows")
+	if _, err := plan.Exempt(record, "job", true); err == nil || !strings.Contains(err.Error(), "jobs, mails, orders") {
+		t.Errorf("a misspelt table: %v", err)
+	}
+	record, _ = plan.Exempt(record, "jobs", true)
+	want("")
+	for _, jobs := range []int64{900, 0} {
+		record, _ = plan.AfterDrill(plan.AcceptShrink(record), state.Drill{Verdict: state.DrillPassed}, state.Amounts{"bytes": jobs << 10, "rows.orders": 5000, "rows.jobs": jobs})
+		want("")
+	}
+	record.Latest = state.Amounts{"rows.orders": 0, "rows.jobs": 50}
+	want("table orders went from 5000 to 0 rows")
+	record, _ = plan.Exempt(plan.AcceptShrink(record), "jobs", false)
+	record.Latest = state.Amounts{"rows.orders": 0, "rows.jobs": 2}
+	want("table jobs went from 50 to 2 rows")
+}

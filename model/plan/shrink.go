@@ -1,8 +1,10 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,15 +18,19 @@ const (
 	amountRows  = "rows." // and a table
 )
 
-// An amount has shrunk if nothing is left, or less than half and the loss is at least this.
+// An amount has shrunk if less than half is left, and the loss is at least this. So it has if nothing is left, but for a table beside full ones.
 const (
 	leastLostBytes = 1 << 10
 	leastLostItems = 10
 )
 
+// exempt is the peak of a table that may shrink.
+const exempt = -1
+
 const (
 	maxAmountName = 160
 	namedShrinks  = 3
+	namedTables   = 20
 )
 
 // AmountsOf returns what drills compare of a snapshot with these facts.
@@ -46,7 +52,7 @@ func raised(peak, by state.Amounts) state.Amounts {
 	out := state.Amounts{}
 	maps.Copy(out, peak)
 	for _, name := range state.SortedKeys(by) {
-		if was, known := out[name]; by[name] > was && (known || len(out) < state.MaxAmounts) {
+		if was, known := out[name]; by[name] > was && was != exempt && (known || len(out) < state.MaxAmounts) {
 			out[name] = by[name]
 		}
 	}
@@ -56,6 +62,8 @@ func raised(peak, by state.Amounts) state.Amounts {
 // Shrink says what the newest drilled snapshot has lost; "" if nothing that matters.
 func Shrink(d state.Drills) string {
 	var tables, others []string
+	hasRows := slices.ContainsFunc(state.SortedKeys(d.Latest), func(name string) bool { return strings.HasPrefix(name, amountRows) && d.Latest[name] > 0 })
+	hasExempt := len(ExemptTables(d)) > 0
 	for _, name := range state.SortedKeys(d.Peak) {
 		was, least := d.Peak[name], int64(leastLostItems)
 		is, exists := d.Latest[name]
@@ -63,7 +71,8 @@ func Shrink(d state.Drills) string {
 			least = leastLostBytes
 		}
 		switch table, rows := strings.CutPrefix(name, amountRows); {
-		case is >= was-is || is > 0 && was-is < least:
+		case was == exempt, name == amountBytes && hasExempt: // such a table may be most of the size
+		case is >= was-is, was-is < least && (is > 0 || rows && exists && hasRows):
 		case rows && !exists:
 			tables = append(tables, fmt.Sprintf("table %s is gone (rows before: %d)", table, was))
 		case rows:
@@ -80,7 +89,49 @@ func Shrink(d state.Drills) string {
 
 // AcceptShrink returns the record with the latest amounts as the measure for later drills.
 func AcceptShrink(d state.Drills) state.Drills {
-	d.Peak, d.Remotes = raised(nil, d.Latest), maps.Clone(d.Remotes)
+	kept := maps.Clone(d.Peak)
+	maps.DeleteFunc(kept, func(_ string, peak int64) bool { return peak != exempt })
+	d.Peak = raised(kept, d.Latest)
+	return withShrinksPassed(d)
+}
+
+// ExemptTables returns those that may shrink.
+func ExemptTables(d state.Drills) (tables []string) {
+	for _, name := range state.SortedKeys(d.Peak) {
+		if d.Peak[name] == exempt {
+			tables = append(tables, strings.TrimPrefix(name, amountRows))
+		}
+	}
+	return tables
+}
+
+// Exempt returns the record in which a table may shrink, or else is compared again from its latest rows on.
+func Exempt(d state.Drills, table string, may bool) (state.Drills, error) {
+	name := amountRows + table
+	rows, counted := d.Latest[name]
+	_, known := d.Peak[name]
+	if !known && (!counted || len(d.Peak) >= state.MaxAmounts) {
+		var tables []string
+		for _, name := range state.SortedKeys(d.Latest) {
+			if table, is := strings.CutPrefix(name, amountRows); is && len(tables) < namedTables {
+				tables = append(tables, table)
+			}
+		}
+		return d, fmt.Errorf("no drill has counted a table %.200q; the last one has counted: %s", table, cmp.Or(strings.Join(tables, ", "), "none"))
+	}
+	if d.Peak = raised(d.Peak, nil); may {
+		d.Peak[name] = exempt
+	} else if d.Peak[name] == exempt {
+		d.Peak[name] = rows
+	}
+	if Shrink(d) == "" {
+		d = withShrinksPassed(d)
+	}
+	return d, nil
+}
+
+func withShrinksPassed(d state.Drills) state.Drills {
+	d.Remotes = maps.Clone(d.Remotes)
 	for name, at := range d.Remotes {
 		if at.Last.Verdict == state.DrillShrunk {
 			at.Last.Verdict, at.Last.Reason = state.DrillPassed, ""

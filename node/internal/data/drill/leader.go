@@ -190,12 +190,27 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 	if err != nil {
 		return out, err
 	}
+	var refusal error
 	err = d.record(ctx, r.CustodyKey(), func(record *state.Drills) {
-		if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
+		if len(asked.Exempt)+len(asked.Watch) > 0 {
+			*record, refusal = withExemptions(*record, asked)
+		} else if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
 			*record = plan.AcceptShrink(*record)
 		}
+		out.Exempt = plan.ExemptTables(*record)
 	})
-	return out, err
+	return out, cmp.Or(refusal, err)
+}
+
+// withExemptions changes all of the request's tables, or none.
+func withExemptions(record state.Drills, asked api.DrillRequest) (next state.Drills, err error) {
+	next = record
+	for i, table := range slices.Concat(asked.Exempt, asked.Watch) {
+		if next, err = plan.Exempt(next, table, i < len(asked.Exempt)); err != nil {
+			return record, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "A new table is counted by the next drill."}
+		}
+	}
+	return next, nil
 }
 
 // conduct runs a drill between two entries of the log, and returns its last event.
