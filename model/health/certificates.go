@@ -36,6 +36,8 @@ func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certif
 	case c.Issued.Chain == "":
 	case e.seen.Now.After(end):
 		addf(CertificateExpired, end, "the certificate of %s expired at %s", c.Host, end.UTC().Format(time.RFC3339))
+	case e.seen.Now.Before(c.Issued.NotBefore.Add(-time.Hour)):
+		addf(CertificateExpired, time.Time{}, "the certificate of %s is not valid before %s: a clock is or was wrong", c.Host, c.Issued.NotBefore.UTC().Format(time.RFC3339))
 	case nearExpiry(c.Issued.NotBefore, end, e.seen.Now):
 		addf(CertificateExpiring, time.Time{}, "the certificate of %s is not valid after %s", c.Host, end.UTC().Format(time.RFC3339))
 	}

@@ -39,6 +39,9 @@ const (
 	refusalWindow = time.Hour
 	issueWindow   = 7 * 24 * time.Hour
 	maxRetryAfter = issueWindow
+
+	// firstYear is that of the first release. A machine without a battery boots in an earlier one.
+	firstYear = 2026
 )
 
 // CertificateCase is what the leader knows about one host.
@@ -89,7 +92,13 @@ func (k CertificateCase) dnsInterval(ordering bool) time.Duration {
 
 func (k CertificateCase) due() bool {
 	c := k.Have
-	return c.Issued.Origin != k.Need.Origin || k.KeyLost || c.Requested || c.Failure.Count > 0 || !c.Issued.RenewAt.IsZero() && !k.Now.Before(c.Issued.RenewAt)
+	return c.Issued.Origin != k.Need.Origin || k.KeyLost || k.signedInTheFuture() || c.Requested || c.Failure.Count > 0 || !c.Issued.RenewAt.IsZero() && !k.Now.Before(c.Issued.RenewAt)
+}
+
+// signedInTheFuture reports whether the cluster has signed its certificate by a clock that was ahead. A CA has a clock of its own.
+func (k CertificateCase) signedInTheFuture() bool {
+	hasNoClock := k.Now.Year() < firstYear
+	return k.Have.Issued.Source == state.FromLocalCA && k.Now.Before(k.Have.Issued.NotBefore) && !hasNoClock
 }
 
 // NextAttempt returns when to try for a new certificate; zero = not before a person acts.
@@ -137,7 +146,11 @@ func (k CertificateCase) Tidied() state.Certificate {
 	if binding := c.Failure.Origin == k.Need.Origin && c.Failure.RetryAfter.After(k.Now); c.Failure.Inputs != k.Need.Inputs && !binding {
 		c.Failure = state.CertificateFailure{}
 	}
-	if !k.Need.ByHTTP() {
+	fromTheFuture := func(t time.Time) bool { return t.Sub(k.Now) > 2*maxRetryAfter && k.Now.Year() >= firstYear } // no pause is that long
+	if fromTheFuture(c.Failure.RetryAt) && c.Issued.Source != state.FromSecrets || fromTheFuture(c.Failure.RetryAfter) {
+		c.Failure, c.Refusals, c.Requested = state.CertificateFailure{}, nil, true
+	}
+	if !k.Need.ByHTTP() || fromTheFuture(c.DNS.Since) {
 		c.DNS = state.DNSFinding{}
 	}
 	if k.Need.Source != state.FromACME || !k.due() {

@@ -148,3 +148,24 @@ func TestRequestsLeaveOneCertificateOfTheWeek(t *testing.T) {
 		t.Errorf("%d certificates", issued)
 	}
 }
+
+func TestCertificatesAfterAWrongClock(t *testing.T) {
+	t.Parallel()
+	const year = 365 * certificateDay
+	l := newCertificateLife()
+	l.run(time.Minute)
+	right := l.Now
+	l.Now, l.refuse = right.Add(year), true
+	l.run(time.Hour)
+	if l.Now, l.refuse = right, false; len(l.run(time.Hour)) != 1 || l.Have.Failure.Count > 0 {
+		t.Errorf("the failures under a clock that was ahead hold it up: %+v", l.Have)
+	}
+
+	k := CertificateCase{Need: CertificateNeed{Host: "shop.test", Source: state.FromLocalCA, Origin: "local"}, Now: right.Add(year)}
+	k.Have = k.WithIssued(state.IssuedCertificate{Source: state.FromLocalCA, Origin: "local", NotBefore: k.Now, NotAfter: k.Now.Add(90 * certificateDay)})
+	for now, due := range map[time.Time]bool{k.Now: false, right: true, time.Unix(0, 0): false} {
+		if k.Now = now; k.due() != due {
+			t.Errorf("at %v a local certificate of %v is due: %v", now, k.Have.Issued.NotBefore, !due)
+		}
+	}
+}

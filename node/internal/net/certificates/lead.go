@@ -34,7 +34,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 		if s, began := m.cfg.Known(), time.Now(); again || inputsOf(s) != seen {
 			seen, alarm, again = inputsOf(s), nil, false
 			if wake := t.startSteps(ctx, s); !wake.IsZero() {
-				alarm = time.After(min(time.Until(wake), time.Hour)) // a timer misses a suspension, or a clock that is set
+				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // a timer misses a suspension, or a clock that is set
 			}
 			wait.Rest(ctx, began)
 		}

@@ -15,7 +15,8 @@ import (
 const (
 	localRootYears = 30
 	localLeafDays  = 90
-	backdated      = time.Hour // for clients whose clocks are behind
+	longestLeaf    = 825 * 24 * time.Hour // that Apple's clients accept
+	backdated      = time.Hour            // for clients whose clocks are behind
 )
 
 func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, err error) {
@@ -33,6 +34,9 @@ func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, 
 	}
 	leaf := &x509.Certificate{DNSNames: []string{j.host}, NotBefore: j.Now.Add(-backdated), NotAfter: j.Now.AddDate(0, 0, localLeafDays), BasicConstraintsValid: true,
 		Subject: pkix.Name{Organization: []string{"Isonomia"}}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	if end := j.Have.Issued.NotAfter; end.After(leaf.NotAfter) && end.Sub(leaf.NotBefore) < longestLeaf { // either clock may be the right one
+		leaf.NotAfter = end
+	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, root, key.Public(), caKey)
 	if err != nil {
 		return issued, err
