@@ -68,7 +68,12 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 		return Dumped{}, err
 	}
 	defer d.discard(dir)
-	p, err := t.Module.Dump(ctx, t.Instance, dir, users == Ended)
+	var p activate.Payload
+	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk
+		p, err = t.Module.Dump(ctx, t.Instance, dir, true)
+	} else {
+		p, err = dumpWithinRoom(ctx, t, dir)
+	}
 	if err != nil {
 		return Dumped{}, DumpError{err}
 	}

@@ -19,7 +19,7 @@ const (
 	// A scratch server needs room for itself and its log, and for tables and indexes of about serverGrowth times their dump.
 	serverRoom   = 300 << 20
 	serverGrowth = 2
-	// A test restore leaves a twentieth of the disk to the services, and at most maxHeadroom.
+	// A test restore or a dump leaves a twentieth of the disk to the services, and at most maxHeadroom.
 	maxHeadroom = 1 << 30
 	spaceEvery  = 250 * time.Millisecond
 )
