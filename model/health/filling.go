@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -49,10 +50,10 @@ func (f Filling) After(now time.Time, size, free, reserve int64) Filling {
 func (f Filling) Outlook() string { return f.outlook }
 
 func (f Filling) describe(size, free, reserve int64) string {
-	left := fmt.Sprintf("has %s of %s free", units.Bytes(free), units.Bytes(size))
+	left := fmt.Sprintf("has %s of %s free", diskSize(free), diskSize(size))
 	if loss := f.dailyLoss(); loss > 0 {
 		if days := (min(f.low, f.lows[len(f.lows)-1]) - reserve) / loss; days < noticeDays {
-			return fmt.Sprintf("%s, loses %s a day, and will be full within %d days", left, units.Bytes(loss), max(2, days+1))
+			return fmt.Sprintf("%s, loses %s a day, and will be full within %d days", left, diskSize(loss), max(2, days+1))
 		}
 	}
 	if free < min(size/10, plenty) {
@@ -73,3 +74,5 @@ func (f Filling) dailyLoss() int64 {
 	slices.Sort(losses)
 	return losses[(len(losses)-1)/2]
 }
+
+func diskSize(bytes int64) string { return quantity.Format(state.AttrDisk, bytes*quantity.Milli) }

@@ -18,9 +18,9 @@ func TestFilling(t *testing.T) {
 		"steady":           {func(int64) int64 { return 8 * gb }, 0, 0, ""},
 		"nightly peaks":    {func(h int64) int64 { return 10*gb - nightly(h) }, 0, 0, ""},
 		"one large import": {func(h int64) int64 { return 35*gb - min(h/100, 1)*29*gb }, 0, 0, ""},
-		"nearly full":      {func(h int64) int64 { return 8*gb - min(h/100, 1)*5*gb }, 99, 101, "has 3.2 GB of 43 GB free"},
+		"nearly full":      {func(h int64) int64 { return 8*gb - min(h/100, 1)*5*gb }, 99, 101, "has 3 GiB of 40 GiB free"},
 		"2 GB a day":       {func(h int64) int64 { return 30*gb - h*gb/12 }, 7 * 24, 9 * 24, "will be full within 7 days"},
-		"peaks fill it":    {func(h int64) int64 { return 20*gb - h*gb/24 - nightly(h) }, 7 * 24, 9 * 24, "loses 1.1 GB a day"},
+		"peaks fill it":    {func(h int64) int64 { return 20*gb - h*gb/24 - nightly(h) }, 7 * 24, 9 * 24, "loses 1 GiB a day"},
 	} {
 		var f Filling
 		hour := int64(0)
