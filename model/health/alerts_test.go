@@ -300,3 +300,39 @@ func FuzzPlainText(f *testing.F) {
 		}
 	})
 }
+
+func TestSilencedWarningLeavesTheHeartbeat(t *testing.T) {
+	t.Parallel()
+	beat := receiver("beat", state.ReceiverHeartbeat)
+	p := newPager(t, beat)
+	p.run(time.Hour, "a")
+	s := *p.State
+	al := Alerting{State: &s, Now: p.Now}
+	if len(al.StopsHeartbeat(beat)) != 1 {
+		t.Fatal("a warning does not stop it")
+	}
+	s.Silences = s.Silences.Set("quiet", state.Silence{Until: p.Now.Add(time.Hour)})
+	if ids := al.StopsHeartbeat(beat); len(ids) > 0 {
+		t.Errorf("silenced, %q stop it", ids)
+	}
+	for id, a := range p.State.Alerts.All() {
+		a.Severity = string(Critical)
+		s.Alerts = s.Alerts.Set(id, a)
+	}
+	if len(al.StopsHeartbeat(beat)) != 1 {
+		t.Error("a critical problem that is silenced does not stop it")
+	}
+}
+
+func TestPartialDeliveryIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	p := newPager(t, receiver("shop", state.ReceiverMail, "shop"))
+	p.fate = func(Notice) (bool, bool) { return false, true }
+	p.run(5*time.Hour, "a")
+	n, due := p.Due(p.State.Receivers.At("shop"), time.Time{})
+	p.apply(p.PartlyDelivered(n, "550"))
+	r := p.State.Receivers.At("shop")
+	if _, again := p.Due(r, p.Now); !due || again || r.Failure.Reason == "" {
+		t.Errorf("due: %v, and then: %v; %+v", due, again, r.Failure)
+	}
+}

@@ -25,7 +25,8 @@ func TestBackupProblems(t *testing.T) {
 		says   string
 	}{
 		"a little late":     {policy: hourly, after: 2 * time.Hour},
-		"old, in silence":   {policy: hourly, after: 3 * time.Hour, want: BackupTooOld, says: "no copy of db newer than"},
+		"old, in silence":   {policy: hourly, after: 3 * time.Hour, want: BackupTooOld, says: "warning remote far has no copy of db newer than"},
+		"neglected":         {policy: hourly, after: 26*time.Hour + 30*time.Minute, want: BackupTooOld, says: "critical remote far has no copy"},
 		"daily":             {after: 26 * time.Hour},
 		"opted out":         {policy: hourly + "\noffsite = false", after: 3 * time.Hour},
 		"no backup at all":  {policy: "offsite = false", after: 28 * time.Hour, want: BackupTooOld, says: "no backup newer than"},
@@ -44,7 +45,7 @@ func TestBackupProblems(t *testing.T) {
 		s.AddSnapshot("db", state.Snapshot{ID: "new", At: s.seen.Now})
 		got, text := Code(""), ""
 		for _, p := range Problems(s.S, s.seen) {
-			got, text = got+p.Code, text+fmt.Sprintln(p.Message, p.Hint)
+			got, text = got+p.Code, text+fmt.Sprintln(p.Severity, p.Message, p.Hint)
 		}
 		if got != test.want || !strings.Contains(text, test.says) {
 			t.Errorf("%s: %q, not %q with %q:\n%s", name, got, test.want, test.says, text)

@@ -147,7 +147,7 @@ func (k CertificateCase) Tidied() state.Certificate {
 		c.Failure = state.CertificateFailure{}
 	}
 	fromTheFuture := func(t time.Time) bool { return t.Sub(k.Now) > 2*maxRetryAfter && k.Now.Year() >= firstYear } // no pause is that long
-	if fromTheFuture(c.Failure.RetryAt) && c.Issued.Source != state.FromSecrets || fromTheFuture(c.Failure.RetryAfter) {
+	if fromTheFuture(c.Failure.RetryAt) || fromTheFuture(c.Failure.RetryAfter) {
 		c.Failure, c.Refusals, c.Requested = state.CertificateFailure{}, nil, true
 	}
 	if !k.Need.ByHTTP() || fromTheFuture(c.DNS.Since) {

@@ -9,12 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/fileset"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -164,5 +166,35 @@ func TestDumpWithALink(t *testing.T) {
 		if _, err := d.Load(t.Context(), target, state.Snapshot{ID: info.Root.String()}); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 			t.Errorf("%s: %v", typ, err)
 		}
+	}
+}
+
+// endless is a module whose dump grows until it is ended, or the disk is full.
+type endless struct{ activate.Stateful }
+
+func (endless) Dump(ctx context.Context, _ activate.Instance, dir string, _ bool) (activate.Payload, error) {
+	f, err := os.Create(filepath.Join(dir, "dump"))
+	if err != nil {
+		return activate.Payload{}, err
+	}
+	defer f.Close()
+	for err == nil {
+		if _, err = f.Write(make([]byte, 1<<20)); err == nil && disk.IsFull(roomForTest(Stage(dir), 0)) {
+			<-ctx.Done() // how much more it would write depends on the machine's load
+			err = ctx.Err()
+		}
+	}
+	return activate.Payload{}, err
+}
+
+func TestDumpLeavesRoom(t *testing.T) {
+	t.Parallel()
+	of := papers(t)
+	of.Module, of.Stage = endless{}, Stage(filepath.Join(statetest.SmallDisk(t, "40m"), "stage"))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := newStore(t, nil).Dump(ctx, &state.State{}, of, Running)
+	if !disk.IsFull(err) || !strings.Contains(err.Error(), "of the 41.9 MB that are free") || roomForTest(of.Stage, 30<<20) != nil {
+		t.Errorf("%v; afterwards: %v", err, roomForTest(of.Stage, 30<<20))
 	}
 }
