@@ -24,7 +24,11 @@ func TestShop_Long(t *testing.T) {
 	awaitSite(t, c.Node(2), shopURL, "1 sent")
 	deployed(t, cli(t, c.Node(0), "snapshot", "--system", "shop", "db"))
 	drillRemote(t, c.Node(0))
-	d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db") // of a random time
+	d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db")
+	if d.Amounts["rows.public.purchase"] != 1 {
+		t.Errorf("%v, with %v, lacks the order at the end of the chain", d, d.Amounts)
+	}
+	d = drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db", "--random")
 	orders := d.Amounts["rows.public.purchase"]
 	if d.Amounts["rows.public.product"] != 3 || d.Target.Before(ordering) && orders != 0 || d.Target.After(ordered) && orders != 1 {
 		t.Errorf("%v, with %v; the order was placed between %v and %v", d, d.Amounts, ordering, ordered)

@@ -41,7 +41,7 @@ type Drill struct {
 	Backup     string       `json:"backup,omitempty"`
 	Generation uint64       `json:"generation,omitempty"` // of the snapshot
 	Taken      time.Time    `json:"taken,omitzero"`       // when the snapshot was
-	// Target is the random time to which the archive of a PostgreSQL server was recovered.
+	// Target is the time to which the archive of a PostgreSQL server was recovered.
 	Target time.Time `json:"target,omitzero"`
 	Node   string    `json:"node,omitempty"`
 	At     time.Time `json:"at"`

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// chooseTarget gives the subject's server a random time of its chain.
+// chooseTarget gives the subject's server the end of its chain, where a loss of data shows. A random drill takes any time of it.
 func (a *attempt) chooseTarget(subject state.InstanceSpec) error {
 	i := slices.IndexFunc(a.order.Members, func(m Member) bool { return m.Spec.CustodyKey() == subject.DataKey() })
 	if i < 0 || subject.Carrier != "" && !a.order.Subject().Carried {
@@ -26,7 +26,9 @@ func (a *attempt) chooseTarget(subject state.InstanceSpec) error {
 	if !ok {
 		return fmt.Errorf("the remote has no WAL since %s started; isonomia backup run sends it", subject.Service)
 	}
-	server.Target = chain.Until.Add(-rand.N(max(chain.Until.Sub(from), 1)).Truncate(time.Microsecond)).UTC()
+	if server.Target = chain.Until.UTC(); a.begun.Random {
+		server.Target = server.Target.Add(-rand.N(max(chain.Until.Sub(from), 1)).Truncate(time.Microsecond))
+	}
 	a.result.Target, a.result.Taken = server.Target, server.Target
 	return nil
 }
