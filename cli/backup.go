@@ -119,8 +119,9 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show how old the copies of each state are",
-		Long: "Show for each managed state how old its newest snapshot is, when a restore was last proved and how long that took,\n" +
-			"and how old its data are on each remote. The time to restore is that of the last drill, or else of the last verification.",
+		Long: "Show for each managed state how old its newest snapshot is, and how old its data are on each remote. VERIFIED is the last\n" +
+			"test restore of any copy. PROVEN is the last drill, which restores from a remote. The time to restore is that of the last\n" +
+			"drill, or else of the last verification.",
 		Example:           "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -175,7 +176,7 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 		return duration(time.Duration(*seconds * float64(time.Second)))
 	}
 	var t table
-	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "RESTORES IN", "AGE OFF-SITE")
+	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "PROVEN", "RESTORES IN", "AGE OFF-SITE")
 	for _, s := range list {
 		var copies []string
 		for _, r := range s.Remotes {
@@ -185,8 +186,8 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 			}
 			copies = append(copies, text)
 		}
-		t.row(plain(s.System), plain(s.Service), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), plain(span(s.RestoreSeconds, "-")),
-			plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
+		t.row(plain(s.System), plain(s.Service), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), agoOrNever(now, s.LastProven, p),
+			plain(span(s.RestoreSeconds, "-")), plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
 	}
 	return t.render(width)
 }

@@ -120,6 +120,7 @@ type BackupStatus struct {
 	LastSnapshot   *time.Time    `json:"last_snapshot"`
 	LastOffsite    *time.Time    `json:"last_offsite"`  // when the newest snapshot on any remote was taken
 	LastVerified   *time.Time    `json:"last_verified"` // when a verification or a drill last passed
+	LastProven     *time.Time    `json:"last_proven"`   // when a drill last restored it from a remote
 	RestoreSeconds *float64      `json:"restore_seconds"`
 	Remotes        []OffsiteCopy `json:"remotes"` // empty with offsite = false
 }

@@ -70,7 +70,7 @@ func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
 	out.LastVerified = orNull(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
 	if drilled {
-		out.RestoreSeconds = seconds(drill.Restore)
+		out.LastProven, out.RestoreSeconds = orNull(drill.At), seconds(drill.Restore)
 	} else if verified.Verification.Verdict == state.VerdictVerified {
 		out.RestoreSeconds = seconds(verified.Verification.Took)
 	}

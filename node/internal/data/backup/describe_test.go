@@ -36,6 +36,9 @@ func TestBadSnapshotIsNoFreshCopy(t *testing.T) {
 		if far := got.Remotes[0]; far.Generation != test.want || far.Bad != 3 || (got.LastOffsite == nil) != (test.want == 0) || !got.LastSnapshot.Equal(untried.At) {
 			t.Errorf("%s: %+v", name, got)
 		}
+		if got.LastVerified == nil || got.LastProven != nil {
+			t.Errorf("%s: without a drill it was verified at %v, and proven at %v", name, got.LastVerified, got.LastProven)
+		}
 		problems := health.Problems(c.S, health.Observations{Now: now, Systems: map[string]health.Wanted{"default": {}}})
 		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return p.Code == health.BackupTooOld && p.Service == "db" }) {
 			t.Errorf("%s: %+v", name, problems)
