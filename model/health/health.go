@@ -84,6 +84,8 @@ const (
 	ReceiverFailing Code = "receiver_failing"
 	ReceiverMuted   Code = "receiver_muted"
 
+	TokenExpiring Code = "token_expiring"
+
 	RecoveryKeyUnconfirmed Code = "recovery_key_unconfirmed"
 	RecoveryKeyReplaced    Code = "recovery_key_replaced"
 )
@@ -114,7 +116,7 @@ var severities = map[Code]Severity{
 	CertificateExpired: Critical, CertificateFailing: Warning, CertificateMissing: Critical, DNSRecordWrong: Warning,
 	ProxyFailing: Critical, IngressUnserved: Critical, IngressPortTaken: Warning, HostUnreachable: Critical, RequestsFailing: Critical,
 	DNSUpdateFailing: Warning, DNSRecordsForeign: Warning, FloatingAddressFailing: Critical,
-	ReceiverFailing: Warning, ReceiverMuted: Info,
+	ReceiverFailing: Warning, ReceiverMuted: Info, TokenExpiring: Warning,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
 
@@ -189,6 +191,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	e.checkQuorum()
 	e.checkReceivers()
 	e.checkRecoveryKey()
+	e.checkAPITokens()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)
 	}

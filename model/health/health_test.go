@@ -55,6 +55,11 @@ func TestProblems(t *testing.T) {
 			s.seen.Listeners = map[string]Listener{"id-n2": {serving, fault, s.seen.Now.AddDate(0, 0, -daysOld), s.seen.Now.AddDate(0, 0, daysLeft)}}
 		}
 	}
+	token := func(daysOld, daysLeft int) func(*scene) {
+		return func(s *scene) {
+			s.S.APITokens = s.S.APITokens.Set("id", state.APIToken{Name: "ci", Created: s.seen.Now.AddDate(0, 0, -daysOld), Expires: s.seen.Now.AddDate(0, 0, daysLeft)})
+		}
+	}
 	restarted := func(ago time.Duration) func(*scene) {
 		return func(s *scene) { s.observe("web", Instance{Running: true, Restarts: 4, Started: s.seen.Now.Add(-ago)}) }
 	}
@@ -65,6 +70,10 @@ func TestProblems(t *testing.T) {
 		says        string
 	}{
 		{"all is well", three, func(*scene) {}, nil, ""},
+		{"a token that lasts", web, token(60, 30), nil, ""},
+		{"a token near its end", web, token(80, 10), []Code{TokenExpiring}, "the API token ci ends at"},
+		{"a token that has ended", web, token(91, -1), nil, ""},
+		{"a token for a week", web, token(6, 1), nil, ""},
 		{"two of three", three, dies, []Code{QuorumAtRisk, NodeDown, InstancesMissing}, "web has 2 of 3 instances"},
 		{"two of three after a drain", three, drained, []Code{InstancesMissing}, "web has 2 of 3 instances"},
 		{"no lease, so it may run", pinned, dies, []Code{ServiceUnavailable, QuorumAtRisk, NodeDown}, "it may still be running there"},
