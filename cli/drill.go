@@ -27,7 +27,7 @@ func newDrillCommand(c *console) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			req.Service = args[0]
-			if accept || len(req.Exempt)+len(req.Watch) > 0 {
+			if accept || req.Exempt+req.Watch != "" {
 				return c.acceptShrink(cmd.Context(), client, req)
 			}
 			result, err := c.followDrill(cmd.Context(), client, req)
@@ -42,8 +42,8 @@ func newDrillCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
 	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")
 	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "run no drill, but accept the loss of data that the last one found")
-	cmd.Flags().StringArrayVar(&req.Exempt, "exempt", nil, "run no drill, but let this `TABLE` shrink from now on, as a queue does (repeatable)")
-	cmd.Flags().StringArrayVar(&req.Watch, "watch", nil, "run no drill, but end the exemption of this `TABLE` (repeatable)")
+	cmd.Flags().StringVar(&req.Exempt, "exempt", "", "run no drill, but let this `TABLE` shrink from now on, as a queue does")
+	cmd.Flags().StringVar(&req.Watch, "watch", "", "run no drill, but end the exemption of this `TABLE`")
 	for _, flag := range []string{"random", "remote", "node"} {
 		cmd.MarkFlagsMutuallyExclusive("accept-shrink", "exempt", "watch", flag)
 	}
@@ -99,8 +99,8 @@ func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.
 		return err
 	case c.json:
 		return c.printJSON(accepted)
-	case len(req.Exempt)+len(req.Watch) > 0:
-		c.sayf("The tables of %s that may shrink: %s.", oneLine(req.Service), cmp.Or(oneLine(strings.Join(accepted.Exempt, ", ")), "none"))
+	case req.Exempt+req.Watch != "":
+		c.sayf("The tables of %s that may shrink: %s.", oneLine(req.Service), cmp.Or(oneLine(accepted.Exempt), "none"))
 	case accepted.Shrink == "":
 		c.sayf("No drill has found that the data of %s have shrunk.", oneLine(req.Service))
 	default:

@@ -15,9 +15,9 @@ type DrillRequest struct {
 	Remote  string `json:"remote,omitempty"` // "": one whose drill did not pass, or was longest ago
 	Node    string `json:"node,omitempty"`   // name; "": the leader chooses
 	Random  bool   `json:"random,omitempty"` // any backup with the service, and not the newest
-	// Exempt and Watch are for POST /v1/drills/accept: tables that may shrink from now on, and those that no longer may. No other loss is accepted then.
-	Exempt []string `json:"exempt,omitempty"`
-	Watch  []string `json:"watch,omitempty"`
+	// Exempt and Watch are for POST /v1/drills/accept: a table that may shrink from now on, or one that no longer may. No other loss is accepted then.
+	Exempt string `json:"exempt,omitempty"`
+	Watch  string `json:"watch,omitempty"`
 }
 
 // DrillVerdict is the result of a drill.
@@ -81,10 +81,10 @@ type DrillEvent struct {
 
 // AcceptedShrink is the answer to POST /v1/drills/accept.
 type AcceptedShrink struct {
-	System  string   `json:"system"`
-	Service string   `json:"service"`
-	Shrink  string   `json:"shrink"`           // "": there was none
-	Exempt  []string `json:"exempt,omitempty"` // the tables that may shrink
+	System  string `json:"system"`
+	Service string `json:"service"`
+	Shrink  string `json:"shrink"`           // "": there was none
+	Exempt  string `json:"exempt,omitempty"` // the tables that may shrink, with commas between
 }
 
 // Drill runs a drill and streams its steps. Once begun, it goes on without the client.

@@ -192,25 +192,17 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 	}
 	var refusal error
 	err = d.record(ctx, r.CustodyKey(), func(record *state.Drills) {
-		if len(asked.Exempt)+len(asked.Watch) > 0 {
-			*record, refusal = withExemptions(*record, asked)
+		if table := cmp.Or(asked.Exempt, asked.Watch); table != "" {
+			*record, refusal = plan.Exempt(*record, table, asked.Exempt != "")
 		} else if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
 			*record = plan.AcceptShrink(*record)
 		}
-		out.Exempt = plan.ExemptTables(*record)
+		out.Exempt = strings.Join(plan.ExemptTables(*record), ", ")
 	})
-	return out, cmp.Or(refusal, err)
-}
-
-// withExemptions changes all of the request's tables, or none.
-func withExemptions(record state.Drills, asked api.DrillRequest) (next state.Drills, err error) {
-	next = record
-	for i, table := range slices.Concat(asked.Exempt, asked.Watch) {
-		if next, err = plan.Exempt(next, table, i < len(asked.Exempt)); err != nil {
-			return record, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "A new table is counted by the next drill."}
-		}
+	if refusal != nil {
+		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "A new table is counted by the next drill."}
 	}
-	return next, nil
+	return out, err
 }
 
 // conduct runs a drill between two entries of the log, and returns its last event.
