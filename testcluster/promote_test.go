@@ -85,7 +85,11 @@ func TestPromote_Long(t *testing.T) {
 	p.c.Heal()
 	p.awaitHint("failover_blocked", "no replica is in sync")
 	Await(t, "the plan", smokeTimeout, func() error { return cli(t, p.home, "promote", "postgres", "--dry-run").Failure() })
-	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits", "the newest commit on "+p.replica.Name, "commits that this copy lacks are lost")
+	plan := cli(t, p.home, "promote", "postgres", "--dry-run")
+	if _, err := (serverOn{p.replica, system}).ask("SELECT 1"); err == nil { // after a long partition it is no replica any more, and has stopped
+		says(t, plan, ExitDone, "the newest commit on "+p.replica.Name)
+	}
+	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits", "commits that this copy lacks are lost")
 	p.swap()
 	addItem(t, p.home, 1002)
 	p.deploy("replicas = 0") // so that no clone saves what the former primary has

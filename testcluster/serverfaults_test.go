@@ -75,5 +75,15 @@ func (s serverOn) markWAL() (forget func()) {
 	succeeded(s.c.t, err)
 	offset, err := strconv.ParseInt(rows[0][1], 10, 64)
 	succeeded(s.c.t, err)
-	return func() { s.wipe("pg_wal/"+rows[0][0], offset) }
+	return func() {
+		files, err := os.ReadDir(s.path("live/pg_wal"))
+		succeeded(s.c.t, err)
+		for _, f := range files {
+			if marked := rows[0][0]; f.Name() == marked {
+				s.wipe("pg_wal/"+marked, offset)
+			} else if len(f.Name()) == len(marked) && f.Name() > marked {
+				s.wipe("pg_wal/"+f.Name(), 0)
+			}
+		}
+	}
 }
