@@ -247,7 +247,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 	gone := c.Node((slices.Index(c.Nodes(), holder) + 1) % 3)
 	c.AwaitVoters(3)
 	awaitOutput(t, holder, "isonomia backup remote set s3 --login", "remove", gone.Name, "--yes")
-	gone.AwaitExit(smokeTimeout)
+	gone.PowerOff() // a leader that is too slow to hand over is cut off, and does not end by itself
 	awaitRemoteProblem(t, holder, "remote_login_exposed")
 	awaitOutput(t, holder, "further backups get a new key", "events")
 	deployed(t, cliWithEnv(t, holder, s3.Env, "backup", "remote", "set", "s3", "--login"))

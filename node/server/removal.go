@@ -21,7 +21,8 @@ import (
 // first.
 
 const (
-	askToHandOver = 3 * time.Second  // time for the leader to transfer leadership
+	askToHandOver = 3 * time.Second // time for the leader to transfer leadership
+	askAgainAfter = 200 * time.Millisecond
 	electWithin   = 10 * time.Second // after it was shunned
 	shunFor       = 30 * time.Second // the removal is in the log by then, or has failed
 
@@ -105,7 +106,12 @@ func (n *Server) depose(ctx context.Context, node state.Node) error {
 	}
 	ask, cancel := context.WithTimeout(ctx, askToHandOver+n.fsm.Slack())
 	defer cancel()
-	if _, err := callHandover.Ask(ask, n.cfg.Peers, node.ID, rpc.None{}); err == nil && n.otherLeads(ask, node.ID) {
+	// A voter that has just started may be no successor yet. A leader that is shunned never learns of its removal, and runs on.
+	handsOver := func() bool {
+		_, err := callHandover.Ask(ask, n.cfg.Peers, node.ID, rpc.None{})
+		return err == nil || n.fsm.Leader() != node.ID
+	}
+	if wait.Retry(ask, askToHandOver+n.fsm.Slack(), askAgainAfter, handsOver) && n.otherLeads(ask, node.ID) {
 		return nil
 	}
 	elect, cancel := context.WithTimeout(ctx, electWithin+n.fsm.Slack())
