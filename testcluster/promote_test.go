@@ -79,6 +79,8 @@ func TestPromote_Long(t *testing.T) {
 	addItem(t, p.home, 1001)
 	awaitReplica(t, p.c, p.replica)
 
+	_, err := clientSQL(t, p.home, "UPDATE item SET name = name") // a new clone has replayed no commit yet
+	succeeded(t, err)
 	p.c.Partition([]*Node{p.replica}, []*Node{p.home, p.primary})
 	addItem(t, p.home, 1002)
 	p.primary.PowerOff()

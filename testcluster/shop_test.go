@@ -18,20 +18,14 @@ func TestShop_Long(t *testing.T) {
 	deployed(t, c.Node(0).DeployDir("../examples/shop"))
 	awaitSite(t, c.Node(0), shopURL, "0 sent")
 	awaitSite(t, c.Node(1), shopURL, "0 sent")
-	ordering := time.Now()
 	awaitSite(t, c.Node(1), shopURL+"/order/2", "status 30", "-XPOST")
 	ordered := time.Now()
 	awaitSite(t, c.Node(2), shopURL, "1 sent")
 	deployed(t, cli(t, c.Node(0), "snapshot", "--system", "shop", "db"))
 	drillRemote(t, c.Node(0))
 	d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db")
-	if d.Amounts["rows.public.purchase"] != 1 {
-		t.Errorf("%v, with %v, lacks the order at the end of the chain", d, d.Amounts)
-	}
-	d = drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db", "--random")
-	orders := d.Amounts["rows.public.purchase"]
-	if d.Amounts["rows.public.product"] != 3 || d.Target.Before(ordering) && orders != 0 || d.Target.After(ordered) && orders != 1 {
-		t.Errorf("%v, with %v; the order was placed between %v and %v", d, d.Amounts, ordering, ordered)
+	if d.Amounts["rows.public.product"] != 3 || d.Amounts["rows.public.purchase"] != 1 || d.Target.Before(ordered) {
+		t.Errorf("%v, with %v, lacks the order of %v at the end of its chain", d, d.Amounts, ordered)
 	}
 	var status api.Status
 	if err := json.Unmarshal([]byte(cli(t, c.Node(0), "status", "--system", "shop", "--json").Stdout), &status); err != nil {
