@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // scene is three voters, seen from their leader n1.
