@@ -3,8 +3,11 @@
 package testcluster
 
 import (
+	"errors"
 	"net/http"
 	"slices"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // outsideFault is something that befalls a site.
@@ -85,6 +88,15 @@ func inServer(strike func(serverOn)) func(*outsideRound, *Node) func() {
 	return func(r *outsideRound, n *Node) (repair func()) {
 		over := r.note(struckFault{name: "fault of the database's server", cause: "primary_failing"})
 		strike(serverOn{n, string(notesApp)})
+		// Open sessions outlast a hang, so the site would count as whole before the fault has shown.
+		Await(r.t, "the cluster to notice", smokeTimeout, func() error {
+			status := r.status(notesApp)
+			hasMoved := slices.ContainsFunc(status.Instances, func(i api.Instance) bool { return i.Service == "postgres" && i.Node != n.Name })
+			if hasMoved || slices.ContainsFunc(status.Problems, func(p api.Problem) bool { return p.Code == "primary_failing" }) {
+				return nil
+			}
+			return errors.New("the primary stays, and is no problem")
+		})
 		return over
 	}
 }
