@@ -429,7 +429,7 @@ func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
 			continue
 		}
 		dep := is(on)
-		if had[dep] {
+		if had[dep] || had[""] { // a job that is done may name an instance that has gone since
 			out = append(out, fmt.Sprintf("%s, which it depends on, is replaced", dep))
 		} else {
 			out = append(out, "it depends on "+dep+" now")
@@ -437,7 +437,7 @@ func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
 	}
 	for _, on := range a.DependsOn {
 		dep := was(on)
-		if !slices.ContainsFunc(b.DependsOn, func(n string) bool { return is(n) == dep }) {
+		if dep != "" && !slices.ContainsFunc(b.DependsOn, func(n string) bool { return is(n) == dep }) {
 			out = append(out, "it does not depend on "+dep+" any more")
 		}
 	}
