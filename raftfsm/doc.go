@@ -71,6 +71,8 @@
 //	                                                70 Depose
 //	                                                71 Acquit
 //	                                                72 Nominate
+//	                                                73 EvictSnapshot
+//	                                                74 WriteOffSnapshots
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version

@@ -282,7 +282,24 @@ func (s *sim) recordRemote() {
 			Record: state.TaskRecord{Index: s.state.Index, At: at, Failure: state.RemoteFailure{Cause: state.CauseSource, Since: at}},
 			Copies: map[string]state.OffsiteCopy{"a/b/c": {ID: "tree", Generation: 1, Taken: at}, "a/gone/c": {}}})
 	}
-	s.accept(state.RemoveRemote{Name: "far"})
+	s.recordEvictions("far")
+	s.apply(state.RemoveRemote{Name: "far"})
+	s.accept(state.RemoveRemote{Name: "far", DropSnapshots: true})
+}
+
+// recordEvictions gives a remote a snapshot that is evicted, and two that are streamed, of which it loses one.
+func (s *sim) recordEvictions(remote string) {
+	node, claim := s.state.Nodes.At(s.leader.id), s.state.Remotes.At(remote).Claim
+	for i, to := range []string{"", remote, remote} {
+		s.accept(state.TakeSnapshot{Foreign: true, Epoch: node.Epoch,
+			Snapshot: state.Snapshot{System: simSystem, Service: "large", Container: "fileset", ID: fmt.Sprint(i), Node: node.ID, At: s.now, Remote: to}})
+	}
+	snaps := s.state.ServiceSnapshots(simSystem, "large")
+	s.accept(state.EvictSnapshot{Key: snaps[0].Key(), ID: snaps[0].ID, Node: node.ID, Remote: remote, Claim: claim},
+		state.WriteOffSnapshots{Remote: remote, Keys: []string{snaps[1].Key()}})
+	for _, month := range []string{"2027-01", "2027-01", "2027-02"} {
+		s.accept(state.RecordTask{Name: remote, Claim: claim, Task: state.TaskCheck, Traffic: state.Traffic{Month: month, Requests: 1, Sent: 2, Received: 3}})
+	}
 }
 
 // recordContents dumps a carried database, and adds chains without contents, from before its arrival and from after it.
@@ -521,6 +538,7 @@ func (s *sim) recordBounds() {
 		begun = append(begun, state.Begin{Proposal: fmt.Sprint("begun", i), System: "begun", Kind: state.KindDeploy})
 	}
 	s.accept(begun...)
+	s.accept(state.Configure{Generations: state.MaxIntents / 2})
 	n := s.leader.id
 	for i := range state.MaxStrays + 1 {
 		strays = append(strays, state.TakeSnapshot{Foreign: true, Epoch: s.state.Nodes.At(n).Epoch, Snapshot: state.Snapshot{System: simSystem, Service: "old", Container: "fileset", ID: fmt.Sprint(i), Node: n, At: s.now, Stray: true}})

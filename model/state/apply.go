@@ -187,6 +187,10 @@ func (t *tx) apply(c Command) Result {
 		return t.depose(c)
 	case Acquit:
 		return t.acquit(c)
+	case EvictSnapshot:
+		return t.evictSnapshot(c)
+	case WriteOffSnapshots:
+		return t.writeOffSnapshots(c)
 	case Nominate:
 		return t.nominate(c)
 	case ReportEntrance:

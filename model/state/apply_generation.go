@@ -219,7 +219,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 	}
 	sys.Intent++
 	in := Intent{System: b.System, Number: sys.Intent, Kind: b.Kind, Excluded: b.Excluded,
-		Target: b.Target, By: b.By, Why: b.Why, At: b.At, Outcome: Running, Origin: b.Origin, Scaled: b.Scaled}
+		Target: b.Target, By: b.By, Why: b.Why, At: b.At, Outcome: Running, Origin: b.Origin, Scaled: b.Scaled, Evictable: s.Version >= EvictionVersion}
 	if s.Version >= RecoverVersion {
 		in.Source.Transplant = b.Transplant
 	}

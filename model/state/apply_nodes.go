@@ -335,7 +335,7 @@ func (t *tx) inherit(node string, at time.Time) {
 }
 
 func heldByMember(s *State, snap Snapshot) bool {
-	return slices.ContainsFunc(snap.Holders, s.Nodes.Has)
+	return snap.Remote != "" || slices.ContainsFunc(snap.Holders, s.Nodes.Has)
 }
 
 func contentHeld(s *State, custody, id string) bool {

@@ -11,7 +11,8 @@ import (
 // content equals that of the newest snapshot, only the time and the holders of that one are updated.
 func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.System, snap.Service, snap.Container = r.System, r.Service, r.Container
-	snap.Node, snap.At, snap.Holders = r.Node, c.At, []string{r.Node}
+	snap.Node, snap.At = r.Node, c.At
+	snap = withFirstHolder(s, snap)
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
 		snap.Of, snap.Incidental = r.Last, true
@@ -39,7 +40,9 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		if snap.Kind().ServesTakeOver() {
 			last.Contents = snap.Contents
 		}
-		last.Holders = withHolder(last.Holders, snap.Node)
+		if last.Remote = cmp.Or(snap.Remote, last.Remote); snap.Remote == "" || slices.Contains(snap.Holders, snap.Node) {
+			last.Holders = withHolder(last.Holders, snap.Node)
+		}
 		s.Snapshots = s.Snapshots.Set(last.Key(), last)
 		return last
 	}
@@ -110,6 +113,10 @@ func withHolder(holders []string, node string) []string {
 	return holders
 }
 
+func withoutHolder(holders []string, node string) []string {
+	return slices.DeleteFunc(slices.Clone(holders), func(id string) bool { return id == node })
+}
+
 func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 	snap := c.Snapshot
 	n, ok := t.s.Nodes.Get(snap.Node)
@@ -120,10 +127,13 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 		return refuse(ErrInvalid, "a snapshot needs an id, a system, a service and a container")
 	case !c.Foreign && t.s.Custody.At(snap.CustodyKey()).Node != snap.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", snap.Service, n.Name)
+	case snap.Remote != "" && !t.s.canHold(snap.Remote):
+		return refuse(ErrStale, "remote %.80q, which has the snapshot, was removed", snap.Remote)
 	case snap.Kind().IsStray() && strays(t.s, snap) >= MaxStrays:
 		return refuse(ErrLimit, "%s has %d snapshots of stale copies: look at them, and drop them with isonomia gc --strays", snap.Service, MaxStrays)
 	}
-	snap.Holders, snap.Of, snap.Timeline = []string{snap.Node}, 0, ""
+	snap = withFirstHolder(t.s, snap)
+	snap.Of, snap.Timeline = 0, ""
 	if !c.Foreign {
 		snap.Stray = false
 		snap.Of, snap.Timeline = dataOf(t.s, snap.System), t.s.Custody.At(snap.CustodyKey()).Timeline
@@ -153,7 +163,7 @@ func (t *tx) holdSnapshots(c HoldSnapshots) Result {
 			continue // dropped meanwhile
 		}
 		if h.Lost {
-			snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == c.Node })
+			snap.Holders = withoutHolder(snap.Holders, c.Node)
 		} else {
 			snap.Holders = withHolder(snap.Holders, c.Node)
 		}

@@ -1,14 +1,18 @@
 package state
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // trimHistory drops the intents of a system beyond MaxIntents, except the newest of those that a rollback can still
 // reach. Then it drops the generations older than all kept intents, with the instance specs that only they had. The
 // newest MaxGenerations stay in any case, for the history: the first generation of an intent says who made it and why.
+// Cluster.Generations replaces both limits.
 func trimHistory(s *State, system string) {
 	keep := keptIntents(s, system)
 	newest := s.Systems.At(system).Generation
-	oldest := newest - min(newest, MaxGenerations) + 1
+	oldest := newest - min(newest, uint64(cmp.Or(s.Cluster.Generations, MaxGenerations))) + 1
 	for key, in := range s.Intents.Prefix(system + "/") {
 		if !keep[in.Number] {
 			s.Intents = s.Intents.Delete(key)
@@ -21,11 +25,11 @@ func trimHistory(s *State, system string) {
 
 func keptIntents(s *State, system string) map[uint64]bool {
 	sys := s.Systems.At(system)
-	keep := map[uint64]bool{}
-	for n := sys.Intent; n > 0 && sys.Intent-n < MaxIntents; n-- {
+	keep, most := map[uint64]bool{}, s.Cluster.KeptGenerations()
+	for n := sys.Intent; n > 0 && sys.Intent-n < uint64(most); n-- {
 		keep[n] = true
 	}
-	for n, i := sys.Settled, 0; n != 0 && i < MaxIntents; i++ {
+	for n, i := sys.Settled, 0; n != 0 && i < most; i++ {
 		keep[n] = true
 		in, ok := s.Intent(system, n)
 		if !ok {

@@ -188,6 +188,12 @@ const maxFailure = 512
 // ReloadVersion is the first version in which a generation changes the settings of an instance that stays.
 const ReloadVersion = 13
 
+// EvictionVersion is the first version with Snapshot.Remote, Intent.Evictable, Cluster.Generations and Remote.Traffic.
+const EvictionVersion = 14
+
+// MinGenerations is the least value of Cluster.Generations: a rollback needs the deployment before.
+const MinGenerations = 2
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

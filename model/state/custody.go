@@ -103,6 +103,8 @@ type Snapshot struct {
 	Archive Archive `cbor:"40,keyasint,omitzero" json:",omitzero"`
 	// Contents is set for the snapshots of a carrier.
 	Contents Contents `cbor:"41,keyasint,omitzero" json:",omitzero"`
+	// Remote names the remote that counts as one more holder, and keeps the data as long as this record exists. Since Version 14.
+	Remote string `cbor:"42,keyasint,omitempty" json:",omitempty"`
 }
 
 // Key orders snapshots by component and generation.
@@ -339,13 +341,13 @@ func loadable(s *State, r Instance) string {
 	return cmp.Or(placeFree(s, r), noOtherHolder(s, r))
 }
 
-// HolderUp reports whether a live node, or r's own, has the moving state.
+// HolderUp reports whether a remote, a live node, or r's own, has the moving state.
 func HolderUp(s *State, r Instance, c Custody) bool {
 	up := func(id string) bool {
 		n, ok := s.Nodes.Get(id)
 		return ok && !n.Down
 	}
-	_, held := s.NewestSnapshot(r.CustodyKey(), func(snap Snapshot) bool { return snap.ID == c.Snapshot && slices.ContainsFunc(snap.Holders, up) })
+	_, held := s.NewestSnapshot(r.CustodyKey(), func(snap Snapshot) bool { return snap.ID == c.Snapshot && HeldByOther(s, snap, "") })
 	return held || up(c.From)
 }
 
@@ -491,9 +493,9 @@ func Returned(c Custody, r Return) Custody {
 	return c
 }
 
-// HeldByOther reports whether a live node other than the given one has a snapshot.
+// HeldByOther reports whether a remote, or a live node other than the given one, has a snapshot.
 func HeldByOther(s *State, snap Snapshot, node string) bool {
-	return slices.ContainsFunc(snap.Holders, func(id string) bool {
+	return snap.Remote != "" || slices.ContainsFunc(snap.Holders, func(id string) bool {
 		n, member := s.Nodes.Get(id)
 		return id != node && member && !n.Down
 	})

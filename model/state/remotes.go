@@ -18,6 +18,27 @@ type Remote struct {
 	Damage RemoteFailure `cbor:"24,keyasint,omitzero"`
 	// Past has the attempts at a backup before the last one, oldest first. Of a repeated failure it has the last. Since Version 8.
 	Past []PastBackup `cbor:"25,keyasint,omitempty" json:",omitempty"`
+	// Traffic is that of the month of the last task, and TrafficBefore that of the one before. Since Version 14.
+	Traffic       Traffic `cbor:"26,keyasint,omitzero" json:",omitzero"`
+	TrafficBefore Traffic `cbor:"27,keyasint,omitzero" json:",omitzero"`
+}
+
+// Traffic is what the leader's work on a remote has cost in one month.
+type Traffic struct {
+	Month    string `cbor:"1,keyasint"` // such as 2027-01, in UTC
+	Requests int64  `cbor:"2,keyasint"`
+	Sent     int64  `cbor:"3,keyasint"` // bytes
+	Received int64  `cbor:"4,keyasint"`
+}
+
+func (r Remote) withTraffic(more Traffic) Remote {
+	if more.Month != r.Traffic.Month {
+		r.TrafficBefore, r.Traffic = r.Traffic, Traffic{Month: more.Month}
+	}
+	r.Traffic.Requests += more.Requests
+	r.Traffic.Sent += more.Sent
+	r.Traffic.Received += more.Received
+	return r
 }
 
 // PastBackup is an earlier attempt at a backup. The remote may have dropped it since.
@@ -101,9 +122,10 @@ const (
 	CauseUnavailable FailureCause = "unavailable"
 	CauseMissing     FailureCause = "missing" // the place holds no backups any more
 	CauseDamaged     FailureCause = "damaged"
-	CauseLost        FailureCause = "lost"   // older backups are damaged, and the newest is whole
-	CauseKeys        FailureCause = "keys"   // the cluster cannot open the remote's keys
-	CauseSource      FailureCause = "source" // the cluster could not read a part of its own data
+	CauseLost        FailureCause = "lost"      // older backups are damaged, and the newest is whole
+	CauseKeys        FailureCause = "keys"      // the cluster cannot open the remote's keys
+	CauseSource      FailureCause = "source"    // the cluster could not read a part of its own data
+	CauseLifecycle   FailureCause = "lifecycle" // a rule of the bucket will take objects away
 	CauseOther       FailureCause = "other"
 )
 
@@ -136,6 +158,8 @@ type SetRemote struct {
 // RemoveRemote forgets a remote. Its backups stay where they are.
 type RemoveRemote struct {
 	Name string `cbor:"1,keyasint"`
+	// DropSnapshots gives up the snapshots that no node has. Without it, they refuse the removal.
+	DropSnapshots bool `cbor:"2,keyasint,omitempty"`
 }
 
 // ClaimRemote makes its proposer the only one that works on a remote.
@@ -152,13 +176,14 @@ type RequestTask struct {
 
 // RecordTask stores the outcome of a task. Without a Task it stores only Copies, which may not fit into one entry.
 type RecordTask struct {
-	Name   string                 `cbor:"1,keyasint"`
-	Claim  uint64                 `cbor:"2,keyasint"`
-	Task   RemoteTask             `cbor:"3,keyasint,omitempty"`
-	Record TaskRecord             `cbor:"4,keyasint,omitzero"`
-	Backup BackupRecord           `cbor:"5,keyasint,omitzero"`  // zero: none was made
-	Copies map[string]OffsiteCopy `cbor:"6,keyasint,omitempty"` // changes, by component; one without an ID is gone
-	Damage RemoteFailure          `cbor:"7,keyasint,omitzero"`  // replaces Remote.Damage
+	Name    string                 `cbor:"1,keyasint"`
+	Claim   uint64                 `cbor:"2,keyasint"`
+	Task    RemoteTask             `cbor:"3,keyasint,omitempty"`
+	Record  TaskRecord             `cbor:"4,keyasint,omitzero"`
+	Backup  BackupRecord           `cbor:"5,keyasint,omitzero"`  // zero: none was made
+	Copies  map[string]OffsiteCopy `cbor:"6,keyasint,omitempty"` // changes, by component; one without an ID is gone
+	Damage  RemoteFailure          `cbor:"7,keyasint,omitzero"`  // replaces Remote.Damage
+	Traffic Traffic                `cbor:"8,keyasint,omitzero"`  // since the last record
 }
 
 func (SetRemote) command()    {}
@@ -187,6 +212,12 @@ func (t *tx) setRemote(c SetRemote) Result {
 func (t *tx) removeRemote(c RemoveRemote) Result {
 	if !t.s.Remotes.Has(c.Name) {
 		return refuse(ErrUnknown, "there is no remote %.80q", c.Name)
+	}
+	if only := t.s.OnlyOnRemote(c.Name); len(only) > 0 && !c.DropSnapshots {
+		return refuse(ErrConflict, "only remote %s has snapshot %d of %s", c.Name, only[0].Generation, only[0].Service)
+	}
+	if res := t.releaseFromRemote(t.s.OnRemote(c.Name)); res.Code != OK {
+		return res
 	}
 	t.s.Remotes = t.s.Remotes.Delete(c.Name)
 	for key := range t.s.Offsite.Prefix(OffsiteKey(c.Name, "")) {
@@ -244,6 +275,9 @@ func (t *tx) recordTask(c RecordTask) Result {
 	}
 	if c.Backup.ID != "" {
 		r.Last = c.Backup
+	}
+	if t.s.Version >= EvictionVersion && c.Traffic.Month != "" {
+		r = r.withTraffic(c.Traffic)
 	}
 	before := r.Tasks[c.Task]
 	repeated := before.Failure.Cause != "" && before.Failure.Cause == c.Record.Failure.Cause

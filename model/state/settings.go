@@ -1,5 +1,9 @@
 package state
 
+import (
+	"cmp"
+)
+
 // Timing says where the cluster's timeouts come from.
 type Timing string
 
@@ -13,9 +17,13 @@ const (
 // Valid reports whether t is one of the values above.
 func (t Timing) Valid() bool { return t == TimingAuto || t == TimingLAN || t == TimingWAN }
 
-// Configure changes settings of the cluster.
+// KeptGenerations returns Generations, or its default.
+func (c Cluster) KeptGenerations() int { return cmp.Or(c.Generations, MaxIntents) }
+
+// Configure changes those settings of the cluster that it has.
 type Configure struct {
-	Timing Timing `cbor:"1,keyasint,omitempty"`
+	Timing      Timing `cbor:"1,keyasint,omitempty"`
+	Generations int    `cbor:"2,keyasint,omitempty"`
 }
 
 func (Configure) command() {}
@@ -24,9 +32,19 @@ func (t *tx) configure(c Configure) Result {
 	switch {
 	case t.s.Version < SettingsVersion:
 		return refuse(ErrInvalid, "settings need version %d of State", SettingsVersion)
-	case !c.Timing.Valid():
+	case c.Generations != 0 && t.s.Version < EvictionVersion:
+		return refuse(ErrInvalid, "every node must be upgraded first")
+	case c.Generations != 0 && (c.Generations < MinGenerations || c.Generations > MaxIntents):
+		return refuse(ErrInvalid, "the history keeps between %d and %d generations", MinGenerations, MaxIntents)
+	case !c.Timing.Valid() && (c.Timing != "" || c.Generations == 0):
 		return refuse(ErrInvalid, "there is no timing %.40q", c.Timing)
 	}
-	t.s.Cluster.Timing = c.Timing
+	t.s.Cluster.Timing = cmp.Or(c.Timing, t.s.Cluster.Timing)
+	if c.Generations != 0 {
+		t.s.Cluster.Generations = c.Generations
+		for system := range t.s.Systems.All() {
+			trimHistory(t.s, system)
+		}
+	}
 	return Result{}
 }

@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 13
+const StateVersion = 14
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -113,6 +113,8 @@ type Cluster struct {
 
 	AlertTiming AlertTiming `cbor:"15,keyasint,omitzero" json:",omitzero"`
 	Issuers     Issuers     `cbor:"16,keyasint,omitzero" json:",omitzero"`
+	// Generations is how many deployments of a system the history keeps; 0 = MaxIntents.
+	Generations int `cbor:"17,keyasint,omitempty" json:",omitempty"`
 }
 
 // Node is a member as admitted. Facts that change by themselves (its address, whether gossip hears it) are not in
@@ -251,6 +253,8 @@ type Intent struct {
 	Next time.Time `cbor:"20,keyasint,omitzero"`
 	// Schemas has the schemas of the packages with migrations, by service.
 	Schemas map[string]Schema `cbor:"30,keyasint,omitempty"`
+	// Evictable says that its packages may give way once it is old. Earlier releases promised to keep theirs. Since Version 14.
+	Evictable bool `cbor:"31,keyasint,omitempty" json:",omitempty"`
 }
 
 // Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.

@@ -167,6 +167,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.Depose](t)
 	case state.Acquit:
 		return draw[state.Acquit](t)
+	case state.EvictSnapshot:
+		return draw[state.EvictSnapshot](t)
+	case state.WriteOffSnapshots:
+		return draw[state.WriteOffSnapshots](t)
 	case state.Nominate:
 		return draw[state.Nominate](t)
 	case state.SetAddress:
@@ -226,7 +230,7 @@ func TestKindsArePinned(t *testing.T) {
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
-		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate`)
+		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

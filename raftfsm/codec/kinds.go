@@ -88,6 +88,8 @@ var kinds = []kind{
 	kindOf[state.Depose](70),
 	kindOf[state.Acquit](71),
 	kindOf[state.Nominate](72),
+	kindOf[state.EvictSnapshot](73),
+	kindOf[state.WriteOffSnapshots](74),
 }
 
 func kindOf[C state.Command](number uint64) kind {
