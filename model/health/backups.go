@@ -15,7 +15,9 @@ func (e *examination) checkRemote(r state.Remote) {
 	add := func(code Code, since time.Time, hint, format string, args ...any) {
 		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
 	}
-	if r.Damage.Cause != "" {
+	if r.Damage.Cause == state.CauseLifecycle {
+		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "remote %s will lose backups: %s", r.Name, r.Damage.Message)
+	} else if r.Damage.Cause != "" {
 		add(RemoteDamaged, r.Damage.Since, RemoteHint(r, r.Damage.Cause), "remote %s is damaged: %s", r.Name, r.Damage.Message)
 	}
 	if r.LoginCA != "" && r.LoginCA != plan.Managers(e.s.Cluster) {

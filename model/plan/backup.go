@@ -14,20 +14,18 @@ import (
 // unless they came from a backup.
 func BackedUp(s *state.State, remote string) []string {
 	components := map[string]bool{}
-	note := func(system, service, container string) {
-		component := state.CustodyKey(system, service, container)
-		p := s.Policy(system, service)
-		if !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component)) || s.Custody.At(component).IsRecovered()) {
-			components[component] = true
-		}
-	}
 	for _, snap := range s.Snapshots.Refs("") {
-		note(snap.System, snap.Service, snap.Container)
+		components[snap.CustodyKey()] = true
 	}
 	for component := range s.Custody.Refs("") {
-		note(state.SplitCustodyKey(component))
+		components[component] = true
 	}
-	return state.SortedKeys(components)
+	return slices.DeleteFunc(state.SortedKeys(components), func(component string) bool { return !goesTo(s, remote, component) })
+}
+
+func goesTo(s *state.State, remote, component string) bool {
+	p := s.PolicyOf(component)
+	return !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component)) || s.Custody.At(component).IsRecovered())
 }
 
 // BackupSnapshots returns those of a component's snapshots that a backup holds, the newest first: the newest, the
@@ -88,10 +86,8 @@ func BackupPackages(s *state.State, previous []string) map[string]string {
 		had[tree] = true
 	}
 	for _, in := range s.Intents.Refs("") {
-		sys := s.Systems.At(in.System)
-		settled, _ := s.Intent(in.System, sys.Settled)
 		for _, tree := range in.Packages {
-			if had[tree] || in.Number == sys.Intent || in.Number == sys.Settled || in.Number == settled.Parent {
+			if had[tree] || isRecent(s, in) {
 				packages[tree] = ""
 			}
 		}

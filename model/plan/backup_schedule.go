@@ -35,8 +35,6 @@ func TaskWait(s *state.State, r state.Remote, task state.RemoteTask, now time.Ti
 		return backupWait(s, r, now), true
 	case failed:
 		return remaining(retryPause(last.At, last.Failure, mostUpkeepWait), last.At, now), true
-	case task == state.TaskPrune && s.Replication.Len() > 0 && r.Last.At.After(last.At): // backups of WAL supersede each other
-		return min(upkeepWait(r, task, now), remaining(mostUpkeepWait, later(last.At, r.Since), now)), true
 	}
 	return upkeepWait(r, task, now), true
 }

@@ -25,6 +25,11 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	if s.Custody.At(component).Restores(snap) && NeedsSecondHolder(s, component) {
 		copies = max(copies, 2)
 	}
+	if snap.Remote != "" { // it stands for the service's own node, and for all once no take-over would use the snapshot
+		if copies--; !servesNextTakeOver(s, snap) {
+			copies = 0
+		}
+	}
 	var wanted []string
 	zones := map[string]bool{}
 	take := func(id string) {
@@ -33,7 +38,7 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	}
 	usable := func(id string) bool {
 		n, ok := s.Nodes.Get(id)
-		return ok && n.Takes()
+		return ok && n.Takes() && (snap.Remote == "" || id != s.Custody.At(component).Node)
 	}
 	holds := func(id string) bool { return slices.Contains(snap.Holders, id) }
 	for _, id := range snap.Holders {

@@ -145,6 +145,9 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 			for i := range r.Snapshots {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
+				if x.Remote != "" { // it was not fetched
+					x.Holders = nil
+				}
 				x.Contents = state.Contents{} // they are of another log, and a member here may not know the field
 			}
 			if ComesInCarrier(c.Old, c.Snapshots, key) {

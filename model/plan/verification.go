@@ -12,6 +12,8 @@ import (
 const (
 	verifyEvery  = 24 * time.Hour
 	retryUntried = 10 * time.Minute
+	// verifyRemoteEvery is for snapshots that have to be downloaded, which providers charge for.
+	verifyRemoteEvery = 7 * verifyEvery
 	// verifyRest times the duration of a verification pass before the state's next one. A schema may change all the time.
 	verifyRest = 10
 	// verifyAfterStart leaves the machine to a deployment that has just started the service.
@@ -65,6 +67,8 @@ func verdictLasts(judged, newest state.Snapshot) time.Duration {
 		return retryUntried
 	case judged.Generation != newest.Generation && (judged.Bad() || imported || judged.Server != newest.Server || judged.Schema != newest.Schema):
 		return 0
+	case newest.Remote != "" && judged.Verification.Verdict == state.VerdictVerified:
+		return verifyRemoteEvery
 	}
 	return verifyEvery
 }

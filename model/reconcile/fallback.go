@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -98,6 +99,9 @@ func (d *decision) copyIsGone(key, id string) bool {
 	}
 	patience, gone := plan.HolderPatience(d.s.Policy(system, service)), true
 	for _, snap := range d.s.ComponentSnapshots(key) {
+		if snap.ID == id && snap.Remote != "" && !d.givesUpOnRemote(snap) {
+			return false
+		}
 		for _, holder := range snap.Holders {
 			n, member := d.s.Nodes.Get(holder)
 			awaited := n.Down && holder == d.s.Custody.At(key).Attempt.From // before the take-over
@@ -107,4 +111,12 @@ func (d *decision) copyIsGone(key, id string) bool {
 		}
 	}
 	return gone
+}
+
+// givesUpOnRemote reports whether a take-over has failed to read a snapshot from its remote, and a node has the next older copy.
+func (d *decision) givesUpOnRemote(snap state.Snapshot) bool {
+	older, _ := plan.OlderCopy(d.s, snap.CustodyKey())
+	return len(older.Holders) > 0 && slices.ContainsFunc(d.s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool {
+		return !r.Obsolete && r.Phase == state.Failed && strings.Contains(r.Reason, plan.RemoteLabel(snap.Remote)+":")
+	})
 }

@@ -178,3 +178,23 @@ func TestFallBackAfterRemoval(t *testing.T) {
 	o.wantHistory("goes on from snapshot 1")
 	o.reach(state.Active)
 }
+
+func TestFallBackFromARemote(t *testing.T) {
+	t.Parallel()
+	for reason, want := range map[string]string{"restoring its state: remote far: unavailable": "b", "restoring its state: no space left": "c"} {
+		o := newRescue(t)
+		streamed, _ := o.S.SnapshotByID(dbCustody, "c")
+		streamed.Holders, streamed.Remote = nil, "far"
+		o.S.Snapshots = o.S.Snapshots.Set(streamed.Key(), streamed)
+		o.takeOver(false, false)
+		for range 2 { // on two nodes
+			r := o.reach(state.Restoring)
+			o.Must(state.Reports{Node: r.Node, Epoch: o.S.Nodes.At(r.Node).Epoch, At: o.now,
+				Items: []state.Report{{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: reason}}})
+			o.lead(1)
+		}
+		if got := o.S.Custody.At(dbCustody).Snapshot; got != want {
+			t.Errorf("after %q the take-over is at %s, want %s", reason, got, want)
+		}
+	}
+}

@@ -318,3 +318,8 @@ func names[T any](all []T, name func(T) string) []string {
 	slices.Sort(out)
 	return out
 }
+
+// HasPlainFiles reports whether the snapshot of a type is its directory as it is, of which no tool knows more than the hashes.
+func HasPlainFiles(typ string) bool {
+	return typ == Process || typ == Job || typ == Fileset || typ == Volume
+}
