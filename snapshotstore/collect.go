@@ -51,6 +51,11 @@ func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int6
 // mark returns all objects that are reachable from the roots through lists and directories in this store.
 func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
 	live := map[ID]struct{}{}
+	return live, s.markIn(ctx, live, keep, true)
+}
+
+// markIn adds those objects to live: all, or only the lists and directories.
+func (s *Store) markIn(ctx context.Context, live map[ID]struct{}, keep []ID, chunks bool) error {
 	seen := map[tree.Child]struct{}{} // lists and directories
 	var stack []tree.Child
 	for _, root := range keep {
@@ -58,11 +63,11 @@ func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
 	}
 	for len(stack) > 0 {
 		if err := ctx.Err(); err != nil {
-			return nil, err
+			return err
 		}
 		c := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
-		if c.Kind == tree.Hole {
+		if c.Kind == tree.Hole || c.Kind == tree.Chunk && !chunks {
 			continue
 		}
 		live[c.ID] = struct{}{}
@@ -78,12 +83,12 @@ func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
 			continue // not fetched yet, or not a valid tree object: it has no children
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		seen[c] = struct{}{}
 		stack = append(stack, o.Children()...)
 	}
-	return live, nil
+	return nil
 }
 
 func (ps *packs) wasDamaged(id ID) bool {
@@ -99,7 +104,8 @@ type collect struct {
 	ctx     context.Context
 	live    map[ID]struct{}
 	cut     uint32     // objects that were touched at this tick or later stay
-	only    map[ID]loc // if not nil, no other objects are removed, and no pack is spared for having few of these
+	only    map[ID]loc // if not nil, no other objects are removed
+	eager   bool       // no pack is spared for having few dead objects
 	removed int
 	emptied []uint32  // packs to remove once the index points to the copies of their objects
 	out     *openPack // the copies, under a temporary name
@@ -152,7 +158,7 @@ func (c *collect) plan() []uint32 {
 	for id, l := range ps.index.each {
 		if c.keeps(id, l) {
 			used[l.pack] += int64(l.length) + recordHeader + indexEntry
-		} else if c.only != nil {
+		} else if c.eager {
 			forced[l.pack] = true
 		}
 	}
@@ -179,6 +185,19 @@ func (c *collect) keeps(id ID, l loc) bool {
 	}
 	_, ok := c.live[id]
 	return ok || l.touched >= c.cut
+}
+
+// dead returns the objects that are not kept.
+func (c *collect) dead() map[ID]loc {
+	c.packs.mu.RLock()
+	defer c.packs.mu.RUnlock()
+	dead := map[ID]loc{}
+	for id, l := range c.packs.index.each {
+		if !c.keeps(id, l) {
+			dead[id] = l
+		}
+	}
+	return dead
 }
 
 // sealForCollect ends the open pack if it is in the plan.

@@ -55,6 +55,8 @@ type FetchOptions struct {
 	// Authenticated is for sources that prove their objects unchanged since they were verified. Their chunks are
 	// verified only when they are read, as all objects are.
 	Authenticated bool
+	// Outline fetches only the lists and directories, for Streaming.
+	Outline bool
 }
 
 // Fetch copies a whole tree into the store. It asks the first few sources in parallel, and further ones only if those
@@ -76,6 +78,9 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 		walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
 		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
 	f.hedges = wait.Backoff{First: s.opts.hedgeAfter, Most: hedgeStretch * s.opts.hedgeAfter}
+	if opts.Outline {
+		f.walk.elsewhere = everyChunk
+	}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup
 	for i, src := range sources {

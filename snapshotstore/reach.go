@@ -55,13 +55,9 @@ func (s *Store) OfPackage(id ID) bool {
 // in keys. Unencrypted snapshot objects pass. The store reads with all its keys, so without this check a forged
 // snapshot could expose another state's data.
 func (s *Store) CheckKeys(ctx context.Context, root ID, keys ...[32]byte) error {
-	numbers := []uint32{0}
-	for _, k := range keys {
-		by, err := s.keys.sealer(&k)
-		if err != nil {
-			return err
-		}
-		numbers = append(numbers, by.number)
+	check, err := s.keyCheck(keys)
+	if err != nil {
+		return err
 	}
 	ids, _, err := s.Reach(ctx, root)
 	if err != nil {
@@ -72,11 +68,29 @@ func (s *Store) CheckKeys(ctx context.Context, root ID, keys ...[32]byte) error 
 		if err != nil {
 			return err
 		}
-		if Naming(head[0]>>4) == PlainNaming || !slices.Contains(numbers, binary.LittleEndian.Uint32(head[1:])) {
-			return fmt.Errorf("its object %s belongs to other data", id)
+		if err := check(id, head[:]); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// keyCheck returns the test of CheckKeys, for the beginning of a stored object.
+func (s *Store) keyCheck(keys [][32]byte) (func(id ID, head []byte) error, error) {
+	numbers := []uint32{0}
+	for _, k := range keys {
+		by, err := s.keys.sealer(&k)
+		if err != nil {
+			return nil, err
+		}
+		numbers = append(numbers, by.number)
+	}
+	return func(id ID, head []byte) error {
+		if Naming(head[0]>>4) == PlainNaming || !slices.Contains(numbers, binary.LittleEndian.Uint32(head[1:])) {
+			return fmt.Errorf("its object %s belongs to other data", id)
+		}
+		return nil
+	}, nil
 }
 
 // header reads the beginning of a stored object, without verifying it.

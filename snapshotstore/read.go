@@ -23,13 +23,20 @@ func (ps *packs) plain(id ID, in *tree.Scratch) ([]byte, error) {
 
 // GetRaw returns an object as stored, for PutRaw of another store. It is verified as in Get.
 func (s *Store) GetRaw(id ID) ([]byte, error) {
-	stored, _, err := s.packs.read(id, nil)
+	stored, _, err := s.ReadObject(id, nil)
 	return stored, err
 }
 
-// ReadObject returns the results of both GetRaw and Get. They may share memory with in.
+// ReadObject returns the results of both GetRaw and Get. They may share memory with in. It also finds what an Outline lends.
 func (s *Store) ReadObject(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
-	return s.packs.read(id, in)
+	if stored, plain, err = s.packs.read(id, in); isAbsent(err) {
+		for o := range s.lenders.Range {
+			if stored, plain, ok := o.(*Outline).lend(id, in); ok {
+				return stored, plain, nil
+			}
+		}
+	}
+	return stored, plain, err
 }
 
 // read reads and verifies one object. It retries if the pack was renamed or removed after the index lookup.

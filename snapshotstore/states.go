@@ -31,6 +31,9 @@ type StateOptions struct {
 	Key *[32]byte
 	// Salvage has PutState go on past I/O errors: see directory.ScanOptions.
 	Salvage bool
+	// Over is an earlier outline of the directory, whose chunks are stored elsewhere. PutState stores only the others, and
+	// those that it could not lend.
+	Over *Outline
 }
 
 // StateInfo describes a snapshot.
@@ -56,6 +59,14 @@ type StateInfo struct {
 // Files that are unchanged according to the scan cache are not read. A file that changed less than two seconds before
 // the scan is not cached.
 func (s *Store) PutState(ctx context.Context, dir string, opts StateOptions) (StateInfo, error) {
+	if opts.Over != nil {
+		return s.putStateWithout(ctx, dir, opts, opts.Over.covers)
+	}
+	return s.putStateWithout(ctx, dir, opts, nil)
+}
+
+// putStateWithout does not store the chunks that are elsewhere, which may be nil.
+func (s *Store) putStateWithout(ctx context.Context, dir string, opts StateOptions, elsewhere func(ID) bool) (StateInfo, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("snapshot: %w", err)
@@ -63,7 +74,7 @@ func (s *Store) PutState(ctx context.Context, dir string, opts StateOptions) (St
 	if opts.Name == "" {
 		opts.Name = dir
 	}
-	info, err := s.putState(ctx, dir, opts)
+	info, err := s.putState(ctx, dir, opts, elsewhere)
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("snapshot %q: %w", dir, err)
 	}
@@ -71,7 +82,7 @@ func (s *Store) PutState(ctx context.Context, dir string, opts StateOptions) (St
 	return info, nil
 }
 
-func (s *Store) putState(ctx context.Context, dir string, opts StateOptions) (info StateInfo, err error) {
+func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, elsewhere func(ID) bool) (info StateInfo, err error) {
 	by, err := s.keys.sealer(opts.Key)
 	if err != nil {
 		return info, err
@@ -94,6 +105,15 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions) (in
 	}
 	var stored atomic.Uint64
 	objects := s.snapshotWriter(key, by, &stored)
+	if elsewhere != nil {
+		scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
+		objects.EmitChunk = func(plain []byte) (ID, error) {
+			if id := key.Name(plain); elsewhere(id) {
+				return id, nil
+			}
+			return objects.Emit(plain)
+		}
+	}
 	found, err := directory.Scan(ctx, dir, objects, scan)
 	if err == nil {
 		info = StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
@@ -165,6 +185,7 @@ func (s *Store) snapshotWriter(key *tree.Key, by *sealer, stored *atomic.Uint64)
 // putRoot completes a snapshot. It reuses a known snapshot that has the same content, or else stores the new root object.
 func (s *Store) putRoot(ctx context.Context, objects *tree.Writer, root *tree.SnapshotRoot, known []ID, info *StateInfo) (err error) {
 	info.Content = root.Content
+	defer func() { s.unsettled.add(info.Root, s.opts.Now(), s.opts.Grace) }()
 	for _, id := range known {
 		o, err := s.trees.Unbounded(tree.StateRoot(id))
 		if err != nil || o.Root.Content != root.Content {
@@ -218,25 +239,47 @@ func (s *Store) RestoreState(ctx context.Context, root ID, dest string, opts Res
 
 // StateRoom returns the size of a snapshot's files when restored, not counting holes.
 func (s *Store) StateRoom(ctx context.Context, root ID) (room uint64, err error) {
+	err = s.eachChunk(ctx, root, func(_ string, l tree.Leaf) error {
+		room += l.Bytes
+		return nil
+	})
+	return room, err
+}
+
+// eachChunk goes through the chunks of a snapshot in the order in which a restore needs them. It does not read them.
+func (s *Store) eachChunk(ctx context.Context, root ID, each func(path string, l tree.Leaf) error) error {
 	top, err := s.trees.Root(root, tree.Snapshot)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	err = s.trees.Walk(ctx, ".", top, func(_ string, e *tree.Entry) error {
+	return s.trees.Walk(ctx, ".", top, func(path string, e *tree.Entry) error {
 		if e.Kind != tree.File {
 			return nil
 		}
 		for l, err := range s.trees.Leaves(ctx, e, tree.Snapshot) {
+			if err == nil && !l.ID.IsZero() {
+				err = each(path, l)
+			}
 			if err != nil {
 				return err
-			}
-			if !l.ID.IsZero() {
-				room += l.Bytes
 			}
 		}
 		return nil
 	})
-	return room, err
+}
+
+// ReadThrough verifies every chunk of a snapshot, and writes nothing. progress gets the plain bytes so far, and may be nil.
+func (s *Store) ReadThrough(ctx context.Context, root ID, progress func(done int64)) error {
+	var done int64
+	return s.eachChunk(ctx, root, func(path string, l tree.Leaf) error {
+		if err := s.trees.Chunk(l, func([]byte) error { return ctx.Err() }); err != nil {
+			return tree.At(path, err)
+		}
+		if done += int64(l.Bytes); progress != nil {
+			progress(done)
+		}
+		return nil
+	})
 }
 
 // VerifyState returns the differences between a directory and a snapshot: see directory.Writer.Verify.
@@ -252,7 +295,11 @@ func (s *Store) RemovePrevious(dest string) error { return s.dirs.RemovePrevious
 
 // DiffState calls each for all paths in which snapshot b differs from a: see tree.Reader.Diff.
 func (s *Store) DiffState(ctx context.Context, a, b ID, each func(Change) error) error {
-	if err := s.trees.Diff(ctx, a, b, each); err != nil {
+	trees := *s.trees
+	first, _ := s.keyOf(a) // Diff meets these errors too
+	second, _ := s.keyOf(b)
+	trees.OneKey = first == second
+	if err := trees.Diff(ctx, a, b, each); err != nil {
 		return fmt.Errorf("compare snapshots %s and %s: %w", a, b, err)
 	}
 	return nil
@@ -264,6 +311,11 @@ func (s *Store) ExportTar(ctx context.Context, root ID, w io.Writer) error {
 		return fmt.Errorf("export snapshot %s: %w", root, err)
 	}
 	return nil
+}
+
+// ExportPart is ExportTar for one file or directory: see archive.ExportPart.
+func (s *Store) ExportPart(ctx context.Context, root ID, path string, w io.Writer) error {
+	return archive.ExportPart(ctx, s.trees, root, path, w)
 }
 
 // ImportOptions configure ImportTar.

@@ -38,6 +38,10 @@ type Options struct {
 	// Room is called every few megabytes, before the store writes that many more bytes. An error from it aborts the put
 	// or fetch, so a caller can keep part of the disk free. Collect does not call it. The default allows every write.
 	Room func(bytes int64) error
+	// MakeRoom is called when the disk is full, before the write is tried once more. It may use the store. Optional.
+	MakeRoom func()
+	// PackSize lowers the size of packs from 32 MiB. Collect needs room for up to two, beyond what Room allows.
+	PackSize int64
 	// Log; default none.
 	Log *slog.Logger
 	// Now; default time.Now.
@@ -57,7 +61,7 @@ func (o Options) withDefaults() Options {
 		o.Now = time.Now
 	}
 	o.disk = cmp.Or[disk.Disk](o.disk, disk.OS{})
-	o.packTarget = cmp.Or(o.packTarget, defaultPack)
+	o.packTarget = cmp.Or(o.packTarget, min(o.PackSize, defaultPack), defaultPack)
 	o.workers = cmp.Or(o.workers, runtime.GOMAXPROCS(0))
 	o.frameTimeout = cmp.Or(o.frameTimeout, frameTimeout)
 	o.hedgeAfter = cmp.Or(o.hedgeAfter, hedgeAfter)
@@ -80,6 +84,8 @@ type Store struct {
 
 	collecting sync.Mutex // one Collect at a time; it is locked before the mutexes of packs
 	latest     latest
+	unsettled  unsettled
+	lenders    sync.Map // the keys are *Outline
 }
 
 // Open opens or creates the store in a directory, and removes the leftovers of a crash. It returns an *InUseError if
@@ -120,7 +126,13 @@ func newStoreAt(dir string, opts Options) *Store {
 	keys := &keyring{}
 	keys.use(opts.Keys)
 	s := &Store{dir: dir, opts: opts, disk: opts.disk, keys: keys, log: opts.Log, packs: newPacks(dir, keys, opts)}
-	s.trees = &tree.Reader{Get: s.packs.plain, Packages: opts.Limits, Snapshots: opts.StateLimits}
+	return s.readingWith(s.packs.plain)
+}
+
+// readingWith completes a store whose trees are read through get.
+func (s *Store) readingWith(get func(ID, *tree.Scratch) ([]byte, error)) *Store {
+	opts := s.opts
+	s.trees = &tree.Reader{Get: get, Packages: opts.Limits, Snapshots: opts.StateLimits}
 	s.dirs = &directory.Writer{Trees: s.trees, Workers: opts.workers, Key: s.keyOf, Now: opts.Now, Log: opts.Log,
 		Cache: func(dest string, key *tree.Key) *scancache.Cache { return s.openCache("warm", dest, key) }}
 	return s

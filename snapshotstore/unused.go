@@ -39,13 +39,8 @@ func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dr
 	s.packs.mu.Lock()
 	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // nothing is spared beyond the grace time
 	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: min(cut, s.packs.clock.fence(0))}
-	dead := map[ID]loc{}
-	for id, l := range s.packs.index.each {
-		if !c.keeps(id, l) {
-			dead[id] = l
-		}
-	}
 	s.packs.mu.Unlock()
+	dead := c.dead()
 	maps.DeleteFunc(dead, func(id ID, _ loc) bool { return !s.OfPackage(id) })
 	unused, err := s.packagesAmong(ctx, maps.Clone(dead))
 	if err != nil || dryRun || len(dead) == 0 {
@@ -54,7 +49,7 @@ func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dr
 	if err := s.packs.writable(); err != nil {
 		return unused, err
 	}
-	c.only = dead
+	c.only, c.eager = dead, true
 	return unused, c.run()
 }
 

@@ -15,6 +15,8 @@ type walker struct {
 	seen  map[tree.Child]struct{} // lists and directories
 	near  *nearby                 // is told of each list and directory; may be nil
 	found uint64                  // plain bytes of files that were found here so far
+	// elsewhere tells the chunks that count as present without being here; may be nil.
+	elsewhere func(ID) bool
 }
 
 func (s *Store) walk(from ...tree.Child) *walker {
@@ -47,7 +49,7 @@ func (w *walker) visit(c tree.Child) (here bool, err error) {
 	case tree.Hole:
 		here = true
 	case tree.Chunk:
-		here = w.s.packs.touch(c.ID)
+		here = w.elsewhere != nil && w.elsewhere(c.ID) || w.s.packs.touch(c.ID)
 	default:
 		_, here = w.seen[c]
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
 )
@@ -81,6 +82,15 @@ func (o *openPack) writeIndex() (int64, error) {
 
 // append stores an object, unless it is here already, and returns how many bytes it added.
 func (ps *packs) append(id ID, stored []byte) (int, error) {
+	n, err := ps.appendOnce(id, stored)
+	if errors.Is(err, syscall.ENOSPC) && ps.opts.MakeRoom != nil {
+		ps.opts.MakeRoom()
+		return ps.appendOnce(id, stored)
+	}
+	return n, err
+}
+
+func (ps *packs) appendOnce(id ID, stored []byte) (int, error) {
 	ps.w.mu.Lock()
 	defer ps.w.mu.Unlock()
 	if err := ps.writable(); err != nil {

@@ -15,13 +15,19 @@ const paxXattr = "SCHILY.xattr." // as GNU tar, libarchive and star have it
 // Export writes a snapshot as a tar archive in the PAX format, which any tar reads. Owners are numbers, extended
 // attributes are SCHILY.xattr records, and holes become zeros.
 func Export(ctx context.Context, trees *tree.Reader, root tree.ID, w io.Writer) error {
+	return ExportPart(ctx, trees, root, "", w)
+}
+
+// ExportPart is Export for one file or directory, with the directories above it; "" is all. No symlink is followed. If there
+// is no such path, it writes nothing and returns ErrNoPath.
+func ExportPart(ctx context.Context, trees *tree.Reader, root tree.ID, path string, w io.Writer) error {
 	top, err := trees.Root(root, tree.Snapshot)
 	if err != nil {
 		return err
 	}
 	buf := bufio.NewWriterSize(w, 256<<10)
 	x := &exporter{trees: trees, ctx: ctx, w: tar.NewWriter(buf)}
-	if err := trees.Walk(ctx, ".", top, x.entry); err != nil {
+	if err := x.part(top, path); err != nil {
 		return err
 	}
 	if err := x.w.Close(); err != nil {

@@ -96,7 +96,7 @@ func (d *differ) sameEntry(a, b *Entry) (bool, error) {
 
 // sameLeaf reads chunks whose IDs differ: under another key, equal files have the same chunks with other IDs.
 func (d *differ) sameLeaf(a, b Leaf) (same bool, err error) {
-	if a == b || a.Bytes != b.Bytes || a.ID == (ID{}) || b.ID == (ID{}) {
+	if a == b || d.r.OneKey || a.Bytes != b.Bytes || a.ID == (ID{}) || b.ID == (ID{}) {
 		return a == b, nil
 	}
 	err = d.r.Chunk(a, func(old []byte) error {

@@ -13,6 +13,8 @@ type Reader struct {
 	Get func(ID, *Scratch) ([]byte, error)
 	// Packages and Snapshots limit the trees that are read. They are checked against the totals in the root.
 	Packages, Snapshots Limits
+	// OneKey says that chunks with different IDs differ, so Diff need not read them.
+	OneKey bool
 }
 
 // Limits returns those of trees of a version.

@@ -18,6 +18,8 @@ type Writer struct {
 	key     *Key // of a snapshot
 	Emit    Emit
 	Workers Workers
+	// EmitChunk, unless it is nil, takes the chunks of files in place of Emit.
+	EmitChunk Emit
 }
 
 // NewPackage returns a Writer for a package.
@@ -43,10 +45,14 @@ func (w *Writer) Root(top *Entry, content ID) *SnapshotRoot {
 // emitAll names and stores chunks, with the help of all workers that are idle.
 func (w *Writer) emitAll(pieces [][]byte) ([]ID, error) {
 	ids, errs := make([]ID, len(pieces)), make([]error, len(pieces))
+	emit := w.EmitChunk
+	if emit == nil {
+		emit = w.Emit
+	}
 	var next atomic.Int64
 	work := func() {
 		for i := int(next.Add(1)) - 1; i < len(pieces); i = int(next.Add(1)) - 1 {
-			ids[i], errs[i] = w.Emit(pieces[i])
+			ids[i], errs[i] = emit(pieces[i])
 		}
 	}
 	var helpers sync.WaitGroup
