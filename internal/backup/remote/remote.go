@@ -55,6 +55,8 @@ type Options struct {
 	Timeout time.Duration
 	// RetryFor is how long a call is retried after its first failure; 0: a minute; negative: not at all.
 	RetryFor time.Duration
+	// Meter, if set, counts the requests and their bytes.
+	Meter *Meter
 }
 
 // The causes of failures, for errors.Is. Only ErrUnavailable is retried.
@@ -70,4 +72,5 @@ var (
 	ErrLocked      = errors.New("the object is locked")
 	ErrReadOnly    = errors.New("the remote is read-only")
 	ErrUnsupported = errors.New("not supported by the remote")
+	ErrLifecycle   = errors.New("expires or archives old objects, which new backups still use")
 )

@@ -53,6 +53,9 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 		DisableCompression:  true,
 	}
 	var transport http.RoundTripper = b.transport
+	if options.Meter != nil {
+		transport = meteredTransport{transport, options.Meter}
+	}
 	if options.RetryFor >= 0 {
 		transport = repeater{transport}
 	}
@@ -60,7 +63,7 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 	b.client, err = minio.New(host, &minio.Options{
 		Creds:        credentials.NewStaticV4(login.AccessKey, login.SecretKey, login.SessionToken),
 		Secure:       protocol == "https",
-		Transport:    transport,
+		Transport:    lifecycleCopier{transport},
 		Region:       u.Region,
 		BucketLookup: map[Addressing]minio.BucketLookupType{PathStyle: minio.BucketLookupPath, HostStyle: minio.BucketLookupDNS}[u.Addressing],
 		MaxRetries:   1, // counts tries; store retries

@@ -71,7 +71,7 @@ func causeOf(answer minio.ErrorResponse) error {
 		return ErrUnavailable
 	// S3 itself is never full, so there is no common code.
 	case status == http.StatusInsufficientStorage || strings.Contains(text, "quota") && strings.Contains(text, "exceed") ||
-		strings.Contains(text, "storage cap") || strings.Contains(text, "no space left"):
+		strings.Contains(text, "storage cap") || strings.Contains(text, "cap exceeded") || strings.Contains(text, "no space left"):
 		return ErrFull
 	case status == http.StatusUnauthorized:
 		return ErrLogin

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
 // probeLock is how long the scratch object is locked: in the future also by the server's clock.
@@ -29,33 +28,11 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 		report.warn("the bucket keeps versions that the login may not list (s3:ListBucketVersions), so pruning frees no space")
 	}
 	t.progress()
-	config, err := b.client.GetBucketLifecycle(t.ctx, b.url.Bucket)
-	switch err = b.explain(err); {
-	case err == nil:
-		return report, checkRules(config.Rules, b.prefix)
-	case errors.Is(err, ErrUnavailable) && !otherDocument(err):
-		return report, err
-	case errors.Is(err, ErrDenied):
+	if err = b.checkLifecycle(t); errors.Is(err, ErrDenied) {
 		report.warn("the login may not read the bucket's lifecycle rules; make sure that none expires objects, because new backups use old ones")
+		return report, nil
 	}
-	return report, nil
-}
-
-// checkRules refuses a rule that would take away objects below prefix.
-func checkRules(rules []lifecycle.Rule, prefix string) error {
-	for _, r := range rules {
-		scope := cmp.Or(r.RuleFilter.And.Prefix, r.RuleFilter.Prefix, r.Prefix)
-		tagged := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0 // our objects have no tags
-		if r.Status != "Enabled" || tagged || !strings.HasPrefix(prefix, scope) && !strings.HasPrefix(scope, prefix) {
-			continue
-		}
-		expires := !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull()
-		if class := r.Transition.StorageClass; expires || class == "GLACIER" || class == "DEEP_ARCHIVE" {
-			return fmt.Errorf("the bucket's lifecycle rule %.80q expires or archives old objects, which new backups still use; "+
-				"remove the rule, or choose a prefix that it does not cover", r.ID)
-		}
-	}
-	return nil
+	return report, err
 }
 
 // checkLock does to the locked scratch object what a thief would. Whether the server refuses does not matter: the

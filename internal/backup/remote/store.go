@@ -65,6 +65,9 @@ func open(ctx context.Context, u URL, login Login, options Options) (*store, err
 	if _, ok := b.(locker); !ok && options.Lock > 0 {
 		return nil, fmt.Errorf("object lock is %w: it needs an S3 bucket", ErrUnsupported)
 	}
+	if options.Meter != nil && u.Scheme != S3 {
+		b = meteredFiles{b, options.Meter}
+	}
 	s := &store{backend: b, options: options, up: newLimit(options.UploadRate, options.Throttle), down: newLimit(options.DownloadRate, nil)}
 	if options.Create {
 		if err := s.change(ctx, b.create); err != nil {
