@@ -15,6 +15,8 @@ import (
 type CheckOptions struct {
 	// ReadBytes is about how many bytes of randomly chosen packs are downloaded and verified; negative for all.
 	ReadBytes int64
+	// Skip are backups that are not looked at.
+	Skip []BackupRef
 }
 
 // CheckResult is what Check has found.
@@ -23,12 +25,18 @@ type CheckResult struct {
 	Read           int64       // bytes of the packs that were verified whole
 	Problems       []error     // each names an object on the remote, or a scope
 	Broken         []BackupRef // backups that cannot be restored in full, newest first
+	BrokenDeposits []string    // their names
 }
 
 // Check reads all records, indexes and nodes, and finds out whether every chunk is in a pack. It marks the packs that it
 // finds damaged, so that the next backup replaces what it needs of them. An error means that it could not finish.
 func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult, error) {
 	refs, err := r.Backups(ctx) // before the view, which then has their packs
+	if err != nil {
+		return CheckResult{}, err
+	}
+	refs = without(refs, opts.Skip)
+	deposits, err := r.deposits(ctx)
 	if err != nil {
 		return CheckResult{}, err
 	}
@@ -51,9 +59,11 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 	if v, err = r.refresh(ctx); err != nil {
 		return CheckResult{}, err
 	}
-	if result.Broken, err = r.checkBackups(ctx, v, refs, problems); err != nil {
+	broken, err := r.checkBackups(ctx, v, refs, deposits, problems)
+	if err != nil {
 		return CheckResult{}, err
 	}
+	result.Broken, result.BrokenDeposits = splitBroken(broken)
 	r.markSuspects(ctx, v.listed)
 	for _, name := range slices.Sorted(maps.Keys(problems)) {
 		result.Problems = append(result.Problems, problems[name])
@@ -85,7 +95,7 @@ func (r *Repository) verifyPack(ctx context.Context, p *pack) error {
 }
 
 // checkBackups returns the broken backups, and adds the causes to problems.
-func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef, problems map[string]error) ([]BackupRef, error) {
+func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef, deposits []Deposit, problems map[string]error) (set[BackupRef], error) {
 	if err := v.incomplete(); err != nil {
 		return nil, err
 	}
@@ -93,6 +103,7 @@ func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef
 	if err != nil {
 		return nil, err
 	}
+	all.addDeposits(deposits, r.opts.Now())
 	broken := set[BackupRef]{}
 	for ref, err := range unreadable {
 		if !errors.Is(err, remote.ErrNotFound) { // else it was dropped meanwhile
@@ -113,5 +124,5 @@ func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Keys(broken), newestFirst), nil
+	return broken, nil
 }

@@ -27,21 +27,33 @@ type PruneResult struct {
 // A backup that is locked stays listed, and must be dropped again. Prune deletes nothing if a kept record is
 // unreadable, if the listing is incomplete, or if no whole backup would remain.
 func (r *Repository) Prune(ctx context.Context, drop []BackupRef) (PruneResult, error) {
-	p := &pruning{r: r, dropped: set[BackupRef]{}}
+	return r.prune(ctx, drop, false)
+}
+
+// PruneFull is Prune for a remote that may not even take a mark. It deletes unused packs at once, so nobody may upload meanwhile.
+func (r *Repository) PruneFull(ctx context.Context, drop []BackupRef) (PruneResult, error) {
+	return r.prune(ctx, drop, true)
+}
+
+func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (PruneResult, error) {
+	p := &pruning{r: r, dropped: set[BackupRef]{}, full: full}
 	if err := p.decide(ctx, drop); err != nil {
 		return p.result, fmt.Errorf("nothing was pruned: %w", err)
 	}
 	if err := p.deleteRecords(ctx); err != nil {
 		return p.result, err
 	}
-	if p.result.Dropped < len(p.drop) && r.opts.Lock == 0 { // locked for an unknown time, so they count as kept
+	if p.result.Dropped < len(p.drop) && (r.opts.Lock == 0 || full) { // no mark would outlast their locks, so they count as kept
 		if err := p.decide(ctx, nil); err != nil {
 			return p.result, err
 		}
 	}
 	// Deleting comes before writing, because the remote may be full.
 	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.markUnused, p.repackAll, p.compactIndexes} {
-		if err := step(ctx); err != nil {
+		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // tidying can wait
+			p.result.Stored = p.view.listed.bytes - p.result.Freed
+			break
+		} else if err != nil {
 			return p.result, err
 		}
 	}
@@ -51,10 +63,12 @@ func (r *Repository) Prune(ctx context.Context, drop []BackupRef) (PruneResult, 
 // pruning is one run of Prune.
 type pruning struct {
 	prunePlan
-	r       *Repository
-	earlier *listing // before that of the view
-	drop    []BackupRef
-	written []*pack
+	r        *Repository
+	earlier  *listing // before that of the view
+	drop     []BackupRef
+	written  []*pack
+	full     bool
+	deposits []Deposit
 
 	mu      sync.Mutex // guards what follows during parallel requests
 	dropped set[BackupRef]
@@ -67,6 +81,9 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 	if err != nil {
 		return err
 	}
+	if p.deposits, err = p.r.deposits(ctx); err != nil { // like the records
+		return err
+	}
 	second, err := p.r.viewForWriting(ctx)
 	if err != nil {
 		return err
@@ -76,10 +93,10 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 		return err
 	}
 	p.earlier = first.listed
-	p.prunePlan = prunePlan{view: v, now: p.r.opts.Now(), grace: p.r.opts.Grace,
+	p.prunePlan = prunePlan{view: v, now: p.r.opts.Now(), grace: p.r.opts.Grace, unmarked: p.full,
 		due: set[digest]{}, remove: map[digest]set[*pack]{}, needed: set[digest]{}, broken: set[BackupRef]{}}
 	for d, marks := range first.listed.marks {
-		if age := p.now.Sub(marks[0].time).Abs(); age >= max(p.grace, PutLock(p.r.opts.Lock)) && len(v.listed.marks[d]) > 0 {
+		if age := p.now.Sub(marks[0].time).Abs(); (p.full || age >= max(p.grace, PutLock(p.r.opts.Lock))) && len(v.listed.marks[d]) > 0 {
 			p.due[d] = true
 		}
 	}
@@ -134,6 +151,7 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 			p.newest = ref.Time
 		}
 	}
+	all.addDeposits(p.deposits, p.now)
 	for scope := range p.view.catalogs {
 		if all[scope] == nil {
 			all[scope] = nil // nothing of it is kept
@@ -147,8 +165,8 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 		p.addScope(scope, u)
 	}
 	p.addUnreadable()
-	p.result.Broken = slices.SortedFunc(maps.Keys(p.broken), newestFirst)
-	if len(p.broken) == len(kept) && len(p.drop) > 0 {
+	p.result.Broken, _ = splitBroken(p.broken)
+	if len(p.result.Broken) == len(kept) && len(p.drop) > 0 {
 		p.r.markSuspects(ctx, p.view.listed)
 		return errors.New("no whole backup would remain; make a new one first")
 	}

@@ -18,6 +18,8 @@ type prunePlan struct {
 	grace time.Duration
 	// newest is the time of the newest backup. A younger pack belongs to an upload that may resume.
 	newest time.Time
+	// unmarked removes unused packs without marking them first.
+	unmarked bool
 
 	remove map[digest]set[*pack] // with the packs that have its live objects now
 	mark   []*pack
@@ -87,6 +89,8 @@ func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *usage) {
 		case plan.due[p.digest]:
 			plan.remove[p.digest] = use.replacements
 		case len(plan.view.listed.marks[p.digest]) > 0 || plan.young(p):
+		case !use.essential && plan.unmarked:
+			plan.remove[p.digest] = use.replacements
 		case !use.essential:
 			plan.mark = append(plan.mark, p)
 		case 2*use.bytes < p.offset(len(p.entries)):

@@ -51,6 +51,8 @@ type Options struct {
 	Grace time.Duration
 	// Now defaults to time.Now.
 	Now func() time.Time
+	// Deposits returns the trees that the remote holds outside of any backup. Prune keeps them, and Check looks at them. Optional.
+	Deposits func(context.Context) ([]Deposit, error)
 }
 
 // Repository is safe for concurrent use, and needs no Close. Keep it between runs: it caches the index.
@@ -63,6 +65,7 @@ type Repository struct {
 	refreshing *semaphore.Weighted // held while view is replaced
 	view       atomic.Pointer[view]
 	suspects   sync.Map                               // digests of packs that failed a read, and have no mark yet
+	readBack   sync.Map                               // when a deposit has verified each pack, by its digest
 	committed  atomic.Pointer[map[scopedRoot]closure] // the trees of the last backup
 }
 
@@ -116,11 +119,16 @@ func getWhole(ctx context.Context, rem remote.Store, name string) ([]byte, error
 		if err != nil {
 			return nil, naming(name, err)
 		}
-		if strings.HasPrefix(digestOf(data).String(), name[strings.LastIndexAny(name, "/-")+1:]) {
+		if Matches(name, data) {
 			return data, nil
 		}
 	}
 	return nil, fmt.Errorf("%s: %w: its content does not match its name", name, ErrDamaged)
+}
+
+// Matches reports whether data have the hash at the end of an object's name.
+func Matches(name string, data []byte) bool {
+	return strings.HasPrefix(digestOf(data).String(), name[strings.LastIndexAny(name, "/-")+1:])
 }
 
 // putVerified stores an object and reads it back.

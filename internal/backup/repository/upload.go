@@ -28,6 +28,8 @@ type UploadOptions struct {
 	Writer string
 	// Progress is called often, by one goroutine at a time. Optional.
 	Progress func(Progress)
+	// Partial passes over the chunks that the sources no longer have. Such an Upload only saves a later one work.
+	Partial bool
 }
 
 // Upload is a backup in the making. Only Progress may be called beside its other methods. An Upload that is

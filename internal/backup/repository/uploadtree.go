@@ -199,6 +199,9 @@ func (t *treeUpload) transfer(ctx context.Context, b *batch, refs []reference) e
 	if err != nil {
 		return err
 	}
+	if haveChanged := t.opts.Partial && b.kind == chunkKind && errors.Join(reasons...) == nil; haveChanged {
+		clear(lost)
+	}
 	for _, fault := range lost {
 		return fmt.Errorf("no node has a good copy: %w", errors.Join(append(reasons, fault)...))
 	}

@@ -13,6 +13,15 @@ import (
 // users says which backups have a root, for each scope.
 type users map[Scope]map[tree.ID][]*BackupRef
 
+func (all users) add(user *BackupRef, items []Item) {
+	for _, at := range rootsOf(items) {
+		if all[at.scope] == nil {
+			all[at.scope] = map[tree.ID][]*BackupRef{}
+		}
+		all[at.scope][at.root] = append(all[at.scope][at.root], user)
+	}
+}
+
 // readUsers reads records, and returns the errors of those that are unreadable apart.
 func (r *Repository) readUsers(ctx context.Context, refs []BackupRef) (all users, unreadable map[BackupRef]error, err error) {
 	all, unreadable = users{}, map[BackupRef]error{}
@@ -25,12 +34,7 @@ func (r *Repository) readUsers(ctx context.Context, refs []BackupRef) (all users
 			unreadable[ref] = err
 			return nil
 		}
-		for _, at := range rootsOf(b.Items) {
-			if all[at.scope] == nil {
-				all[at.scope] = map[tree.ID][]*BackupRef{}
-			}
-			all[at.scope][at.root] = append(all[at.scope][at.root], &ref)
-		}
+		all.add(&ref, b.Items)
 		return err
 	})
 	return all, unreadable, err
