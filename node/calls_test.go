@@ -40,14 +40,16 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/lease":            {failed, "999"},     // not its epoch
 		"/promise":          {failed, component}, // it is no primary
 
-		"/announce":      {denied, "\xa0"}, // an empty record
-		"/state-key":     {denied, strconv.Quote(component)},
-		"/replication":   {denied, `{"kind":"offer","component":"` + component + `"}`},
-		"/drill-objects": {denied, "{}"},
-		"/warm":          {denied, `["default","theirs","process"]`},
-		"/ahead":         {denied, service},
-		"/visit":         {denied, service},
-		"/lock":          {denied, service},
+		"/announce":          {denied, "\xa0"}, // an empty record
+		"/state-key":         {denied, strconv.Quote(component)},
+		"/replication":       {denied, `{"kind":"offer","component":"` + component + `"}`},
+		"/deposit":           {denied, "{}"},
+		"/deposited-objects": {denied, "\xa0"},
+		"/drill-objects":     {denied, "{}"},
+		"/warm":              {denied, `["default","theirs","process"]`},
+		"/ahead":             {denied, service},
+		"/visit":             {denied, service},
+		"/lock":              {denied, service},
 	}
 	for _, call := range manager.api.PeerCalls() {
 		method, path, _ := strings.Cut(call.Pattern, " ")

@@ -206,9 +206,14 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) openStore(context.Context) error {
-	var err error
-	if n.store, err = snapshotstore.Open(n.dir.store(), snapshotstore.Options{Log: n.log, Grace: content.Grace, Room: func(bytes int64) error { return disk.RoomFor(n.cfg.Dir, bytes) }}); err != nil {
+func (n *Node) openStore(ctx context.Context) error {
+	space, err := disk.SpaceAt(n.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	reserve, _ := space.Reserve()
+	if n.store, err = snapshotstore.Open(n.dir.store(), snapshotstore.Options{Log: n.log, PackSize: reserve / 2, Grace: content.Grace, Room: func(bytes int64) error { return disk.RoomFor(n.cfg.Dir, bytes) },
+		MakeRoom: func() { n.content.Relieve(context.WithoutCancel(ctx)) }}); err != nil {
 		return err
 	}
 	n.onClose(func() { n.logClose("store", n.store.Close()) })
@@ -286,6 +291,7 @@ func (n *Node) openRaft(context.Context) error {
 		},
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
 	n.content, err = content.Open(content.Config{Node: n.id.ID, Dir: n.dir.packages(), Objects: n.store, Replica: n.fsm, Peers: n.peers, Probe: n.mesh.Probe, Asker: access.Node,
+		Evict: func(ctx context.Context, snap state.Snapshot) (string, error) { return n.api.Depot().Evict(ctx, snap) }, Emit: n.emit, Stages: n.dir.join("stage"),
 		Move: func(pkg, to string, needed func() bool) (bool, error) { return n.agent.MovePackage(pkg, to, needed) }, Log: n.log})
 	if err != nil {
 		return err
@@ -363,7 +369,7 @@ func (n *Node) openAgent(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, Log: n.log})
+	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, MakeRoom: n.content.MakeRoom, Log: n.log})
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network,
@@ -377,6 +383,7 @@ func (n *Node) openAgent(context.Context) error {
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
 		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root, Network: n.network,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
+	n.states.UseRemotes(n.api.Depot())
 	n.admits.Store(true)
 	return nil
 }

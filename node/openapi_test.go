@@ -251,7 +251,7 @@ func (n tour) backups(otherCluster tour) {
 	n.ask("POST /v1/drills/accept", `{"service": "db"}`)
 	n.ask("POST /v1/snapshots/copy", `{"service": "db", "from_backup": "latest"}`)
 	otherCluster.ask("POST /v1/recover/site", `{"url": %q, "recovery_key": %q, "dry_run": true}`, url, key)
-	n.get("backups?remote=disk", "backup/status", "backup/remotes", "backup/progress", "timeline")
+	n.get("backups?remote=disk", "backup/status", "backup/remotes", "backup/progress", "timeline", "disks")
 	n.ask("DELETE /v1/backup/remotes/disk", "")
 }
 

@@ -67,8 +67,21 @@ func Remove(path string) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	if err := Walk(path, func(e *Entry) error { _, err := unmark(e); return err }); err != nil {
+	if err := Unmark(path); err != nil {
 		return err
 	}
 	return os.RemoveAll(path)
+}
+
+// Unmark clears the chattr marks below a directory.
+func Unmark(dir string) error {
+	return Walk(dir, func(e *Entry) error { _, err := unmark(e); return err })
+}
+
+// Incoming returns where a load has the new files just before they become the state.
+func Incoming(stateDir string, isPlace bool) string {
+	if isPlace {
+		return Place(stateDir).fresh()
+	}
+	return stateDir + ".new"
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
@@ -67,13 +68,14 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 	if !ok {
 		return fmt.Errorf("the snapshot that %s returns to is not in the catalogue", r.Service)
 	}
-	if err := a.cfg.States.Fetch(ctx, s, snap); err != nil {
+	if err := a.cfg.States.Reach(ctx, s, snap); err != nil {
 		return fmt.Errorf("fetch snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	if err := errors.Join(a.cfg.States.RoomFor(ctx, a.instances.stage(r), snap), a.instances.roomOnServer(ctx, s, r, snap.Size)); err != nil {
+	if err := a.prepareLoad(ctx, s, r, snap); disk.IsFull(err) {
 		return fmt.Errorf("there is no room on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
+	} else if err != nil {
+		return fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	a.cfg.States.LayOut(ctx, a.instances.stage(r), snap)
 	if plan.NeedsSecondHolder(s, r.CustodyKey()) {
 		a.awaitSecondHolder(ctx, r, snap.Key())
 	}

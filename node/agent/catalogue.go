@@ -19,7 +19,16 @@ type Catalogue struct {
 
 // Add records a snapshot in State. It returns the stored record, and reports whether that is a new generation. foreign marks a snapshot
 // that is not of the state in this node's custody.
-func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
+func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (added state.Snapshot, isNew bool, err error) {
+	added = snap
+	err = c.cfg.States.Record(ctx, snap, func() (err error) {
+		added, isNew, err = c.add(ctx, snap, foreign)
+		return err
+	})
+	return added, isNew, err
+}
+
+func (c Catalogue) add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
 	snap.Incidental = snap.Incidental && before.Version >= state.FallBackVersion
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
@@ -110,6 +119,7 @@ const pinTimeout = 30 * time.Second
 
 // holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {
+	defer c.cfg.States.Hold()() // until State says that they are to be here
 	held := state.HoldSnapshots{Node: c.cfg.Node}
 	trust := plan.TrustIn(parsed.Model, s)
 	var failed error
@@ -118,7 +128,7 @@ func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) 
 		if has || !slices.Contains(trust.WantedHolders(snap), c.cfg.Node) {
 			continue
 		}
-		if err := c.cfg.States.Fetch(ctx, s, snap); err != nil {
+		if err := c.cfg.States.FetchCopy(ctx, s, snap, c.cfg.Dir); err != nil {
 			failed = fmt.Errorf("generation %d of %s: %w", snap.Generation, snap.Service, err)
 			continue
 		}

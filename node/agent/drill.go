@@ -25,6 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/sandbox"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -60,6 +61,9 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 	err := activate.Untried(errors.New("the node was busy with a verification"))
 	a.withScratch(ctx, func() { err = d.run(ctx, from) })
 	d.report.Verdict, d.report.Reason = judgeDrill(err)
+	if d.report.NoRoom = disk.IsFull(err); o.AsStream && err == nil {
+		d.report.Reason = comparedAsStream + "; the service was not started"
+	}
 	for _, m := range o.Members {
 		d.report.Reason = redact(d.report.Reason, m.Secrets)
 	}
@@ -90,6 +94,9 @@ func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	}
 	if err := cmp.Or(d.newScratch(), os.Mkdir(d.dir.drilled(), 0o700), os.Chmod(d.dir.drilled(), 0o755)); err != nil {
 		return activate.Untried(err)
+	}
+	if d.input.AsStream {
+		return d.compareAsStream(ctx, from)
 	}
 	var need int64
 	for _, m := range d.input.Members {
@@ -220,26 +227,58 @@ func (d *drillRun) fetch(ctx context.Context, from drill.Sources) (err error) {
 }
 
 func (d *drillRun) fetchTrees(ctx context.Context, store *snapshotstore.Store, from snapshotstore.Source, what string, trees ...string) error {
-	var told time.Time
-	progress := func(done, total int64) {
-		if time.Since(told) >= progressPause {
-			told = time.Now()
-			d.tell(drill.Message{Stage: drill.Fetching, What: what, Done: done, Total: total})
-		}
-	}
+	progress := d.progressOf(what)
 	for _, tree := range slices.DeleteFunc(trees, func(tree string) bool { return tree == "" }) {
 		root, err := snapshotstore.ParseID(tree)
 		if progress(0, 0); err == nil {
 			err = store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{from}, fetchRequests), snapshotstore.FetchOptions{Patient: true, Progress: progress})
 		}
-		if errors.As(err, new(*snapshotstore.SourceError)) && !errors.As(err, new(*snapshotstore.CorruptError)) && !errors.Is(err, snapshotstore.ErrNoKey) {
-			err = activate.Untried(err) // the leader knows whether the remote is to blame
-		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", what, untriedIfUnreached(err))
 		}
 	}
 	return nil
+}
+
+// untriedIfUnreached leaves it to the leader whether the remote is to blame for a failed source.
+func untriedIfUnreached(err error) error {
+	if errors.As(err, new(*snapshotstore.SourceError)) && !errors.As(err, new(*snapshotstore.CorruptError)) && !errors.Is(err, snapshotstore.ErrNoKey) {
+		return activate.Untried(err)
+	}
+	return err
+}
+
+// compareAsStream reads the subject's files from the remote, and keeps none of them.
+func (d *drillRun) compareAsStream(ctx context.Context, from drill.Sources) (err error) {
+	m := d.input.Subject()
+	root, err := snapshotstore.ParseID(m.Snapshot.ID)
+	if err != nil {
+		return err
+	}
+	store, err := openDrillStore(d.dir.drilled(), d.input.Order)
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, activate.Untried(store.Close())) }()
+	files, err := store.Streaming(ctx, root, []snapshotstore.Source{from(m.Spec.CustodyKey())}, m.Keys...)
+	if err == nil {
+		progress := d.progressOf(fmt.Sprintf("snapshot %d of %s", m.Snapshot.Generation, m.Spec.Service))
+		err = files.ReadThrough(ctx, root, func(done int64) { progress(done, m.Snapshot.Size) })
+	}
+	if err == nil {
+		d.report.Amounts = plan.AmountsOf(m.Snapshot, nil)
+	}
+	return untriedIfUnreached(err)
+}
+
+func (d *drillRun) progressOf(what string) func(done, total int64) {
+	var told time.Time
+	return func(done, total int64) {
+		if time.Since(told) >= progressPause {
+			told = time.Now()
+			d.tell(drill.Message{Stage: drill.Fetching, What: what, Done: done, Total: total})
+		}
+	}
 }
 
 // sandboxSpec puts the new data directory and the loopback wherever a member's spec may expect those of a node.

@@ -413,13 +413,13 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		return nil
 	}
 	if err == nil {
-		err = i.cfg.States.Fetch(ctx, s, snap)
+		err = i.cfg.States.Reach(ctx, s, snap)
 	}
 	var l data.Loaded
 	if err == nil {
 		l, err = i.load(ctx, s, r, snap)
 	}
-	if err != nil && l.Replaced {
+	if err != nil && (l.Replaced || stage.InPlace()) {
 		return fmt.Errorf("finish restoring generation %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err != nil { // the previous data are better than none

@@ -72,7 +72,7 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	if err != nil {
 		return 0, err
 	}
-	snap := state.Snapshot{ID: c.ID, Size: c.Size, System: r.System, Service: r.Service, Container: r.Container, Encrypted: c.Encrypted}
+	snap := state.Snapshot{ID: c.ID, Size: c.Size, System: r.System, Service: r.Service, Container: r.Container, Encrypted: c.Encrypted, Remote: c.Remote}
 	if err := a.instances.roomOnServer(ctx, s, r, c.Size); err != nil {
 		return 0, err
 	}
@@ -101,7 +101,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Encrypted: d.Snapshot.Encrypted})
+	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Encrypted: d.Snapshot.Encrypted, Remote: d.Snapshot.Remote})
 }
 
 // save stops an instance whose state moves and saves it.
@@ -109,14 +109,14 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	began := time.Now()
 	defer a.drain(ctx, r)()
 	err := a.instances.stopPatiently(ctx, s, r)
-	if err == nil {
+	wanted := s.Custody.At(r.CustodyKey()).Wanted
+	if overtaken := wanted != "" && a.instances.stage(r.InstanceSpec).InPlace(); err == nil && !overtaken { // its source may be lost for good
 		err = a.instances.finishRestore(ctx, s, r)
 	}
 	if err == nil && r.Replicates && a.switchOver(ctx, s, r) {
 		return
 	}
 	var d data.Dumped
-	wanted := s.Custody.At(r.CustodyKey()).Wanted
 	if err == nil && wanted == "" {
 		d, err = a.instances.dumpFinal(ctx, s, r)
 	} else if err == nil {
@@ -144,6 +144,9 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
+	if _, recorded := a.cfg.Replica.State().SnapshotByID(r.CustodyKey(), d.Snapshot.ID); recorded {
+		a.cfg.States.Settle(d.Snapshot)
+	}
 }
 
 // stopPatiently is stop for a save or a restore, which has only a few attempts.
@@ -181,10 +184,10 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	}
 	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
-		err = a.cfg.States.Fetch(ctx, s, snap)
+		err = a.cfg.States.Reach(ctx, s, snap)
 		f.Missing = err != nil && !disk.IsFull(err) // a node with the snapshot may come back, but a full disk stays full
 	}
-	if err == nil && c.TakingOver() && !slices.Contains(snap.Holders, a.cfg.Node) {
+	if err == nil && c.TakingOver() && snap.Remote == "" && !slices.Contains(snap.Holders, a.cfg.Node) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
 	if err == nil && r.Replicates {
@@ -193,6 +196,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	var l data.Loaded
 	if err == nil {
 		l, err = a.instances.load(ctx, s, r, snap)
+		f.Missing = errors.As(err, new(data.RemoteError))
 		f.Unloadable = err != nil && c.TakingOver() && a.instances.blamesCopy(ctx, s, r, snap, err)
 	}
 	if err == nil {

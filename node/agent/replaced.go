@@ -118,7 +118,7 @@ func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Insta
 	if d.Snapshot.ID != "" && d.Snapshot.ID != by.ID { // it must be in the catalogue before it is replaced
 		return d, nil
 	}
-	if err = a.cfg.States.Fetch(ctx, s, by); err == nil {
+	if err = a.cfg.States.Reach(ctx, s, by); err == nil {
 		_, err = a.instances.load(ctx, s, r, by)
 	}
 	if err != nil {

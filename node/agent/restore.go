@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
 // Restore replaces the state of an active or sleeping instance with a snapshot. It first saves the current state, and goes back to that if
@@ -27,13 +30,14 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		return out, err
 	}
 	defer unpin()
-	if err := a.cfg.States.Fetch(ctx, s, snap); err != nil {
+	if err := a.cfg.States.Reach(ctx, s, snap); err != nil {
 		return out, err
 	}
-	if err := errors.Join(a.cfg.States.RoomFor(ctx, a.instances.stage(r.InstanceSpec), snap), a.instances.roomOnServer(ctx, s, r.InstanceSpec, snap.Size)); err != nil {
-		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w", snap.Generation, r.Service, err)
+	if err := a.prepareLoad(ctx, s, r.InstanceSpec, snap); disk.IsFull(err) {
+		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w; isonomia df shows what takes it", snap.Generation, r.Service, err)
+	} else if err != nil {
+		return out, fmt.Errorf("generation %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	a.cfg.States.LayOut(ctx, a.instances.stage(r.InstanceSpec), snap)
 	began := time.Now()
 	var safety state.Snapshot
 	out.Pause, err = a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
@@ -58,6 +62,24 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		a.cfg.emit("restored", r.InstanceSpec, "generation %d of its state, by request; %s", out.Generation, was)
 	}
 	return out, err
+}
+
+// prepareLoad does what it can of a restore before anything stops. The error is disk.IsFull if there is no room.
+func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) error {
+	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil {
+		return err
+	}
+	t, err := a.instances.target(r, a.instances.of(s, r, 0))
+	if err != nil {
+		return err
+	}
+	inPlace, err := a.cfg.States.PrepareLoad(ctx, t, snap)
+	if running, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok && inPlace && err == nil {
+		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // it shortens the pause; other faults come again
+			return fmt.Errorf("the present data cannot be saved: %w", err)
+		}
+	}
+	return err
 }
 
 // undoRestore brings back the data of before a restore, and adds the outcome to its cause. No client has reached the restored ones.
@@ -90,13 +112,16 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	}
 	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
 		err = fmt.Errorf("restore generation %d of %s: %w", snap.Generation, r.Service, err)
-		if l.Replaced {
+		if l.Replaced && stage.InPlace() && before.ID == "" { // there is only the way forward
+			return before, 0, err
+		} else if l.Replaced {
 			return before, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // which is finished before the instance starts
 		}
 		return before, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
 	}
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
+	snap.Remote = a.cfg.Replica.State().Snapshots.At(snap.Key()).Remote // it may have been evicted since
 	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before, after.Generation, errors.Join(err, stage.EndRestore())

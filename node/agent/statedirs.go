@@ -46,3 +46,9 @@ func (p paths) ownedIn(system, name string) (parts []string) {
 	}
 	return parts
 }
+
+// ServiceOfState returns the service whose state directory has a name.
+func ServiceOfState(name string) string {
+	service, _ := splitStateName(name)
+	return service
+}

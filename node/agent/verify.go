@@ -14,12 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
 // A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
 // one at a time, with all its files in one directory.
+
+const comparedAsStream = "there was no room for a second copy, so the files were only read, and compared with their hashes"
 
 // verifyDue verifies snapshots as they become due.
 func (a *Agent) verifyDue(ctx context.Context) {
@@ -105,8 +109,16 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 	}
 	var omitted omissions
 	err := a.instances.testRestore(ctx, s, r, snap, omitted.add)
+	asStream := disk.IsFull(err) && types.HasPlainFiles(snap.Type)
+	if asStream {
+		if err = activate.Untried(a.instances.removeScratch()); err == nil {
+			err = a.cfg.States.CompareAsStream(ctx, s, snap)
+		}
+	}
 	v.At, v.Took = time.Now().UTC(), time.Since(began)
 	switch {
+	case err == nil && asStream:
+		v.Verdict, v.Reason = state.VerdictVerified, comparedAsStream
 	case err == nil && len(omitted) > 0:
 		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the scratch instance lacked %s", &omitted))
 	case err == nil:

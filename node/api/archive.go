@@ -56,7 +56,15 @@ func snapshotQuery(system, service string, generations map[string]uint64) string
 
 // ExportSnapshot writes a snapshot, 0 the newest, as a tar archive. After an error the archive is incomplete.
 func (c *Client) ExportSnapshot(ctx context.Context, system, service string, generation uint64, w io.Writer) error {
+	return c.ExportSnapshotPart(ctx, system, service, generation, "", w)
+}
+
+// ExportSnapshotPart is ExportSnapshot for one file or directory, unless part is "". A node of an earlier release sends all.
+func (c *Client) ExportSnapshotPart(ctx context.Context, system, service string, generation uint64, part string, w io.Writer) error {
 	path := "/v1/snapshots/archive?" + snapshotQuery(system, service, map[string]uint64{"generation": generation})
+	if part != "" {
+		path += "&path=" + url.QueryEscape(part)
+	}
 	resp, err := c.do(ctx, http.MethodGet, path, "", nil)
 	if err != nil {
 		return err

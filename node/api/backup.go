@@ -25,6 +25,17 @@ type Remote struct {
 	LastBackup *time.Time    `json:"last_backup"` // by this cluster; null: none
 	Failure    string        `json:"failure,omitempty"`
 	Damage     string        `json:"damage,omitempty"`
+	// Traffic is that of the present month, and TrafficBefore that of the one before.
+	Traffic       RemoteTraffic `json:"traffic,omitzero"`
+	TrafficBefore RemoteTraffic `json:"traffic_before,omitzero"`
+}
+
+// RemoteTraffic is what backups, prunes, checks and the snapshots that a remote holds have cost there in a month.
+type RemoteTraffic struct {
+	Month    string `json:"month"` // such as 2027-01, in UTC
+	Requests int64  `json:"requests"`
+	Sent     int64  `json:"sent"`     // bytes
+	Received int64  `json:"received"` // bytes
 }
 
 // RemoteRequest is the body of POST /v1/backup/remotes, which adds a remote, and of POST /v1/backup/remotes/set, which
@@ -152,6 +163,11 @@ func (c *Client) SetRemote(ctx context.Context, req RemoteRequest) (RemoteChange
 // RemoveRemote forgets a remote, and leaves its backups where they are.
 func (c *Client) RemoveRemote(ctx context.Context, name string) (Remote, error) {
 	return call[Remote](ctx, c, changeTimeout, http.MethodDelete, "/v1/backup/remotes/"+url.PathEscape(name), nil)
+}
+
+// RemoveRemoteWithSnapshots is RemoveRemote that also gives up the snapshots that only the remote has.
+func (c *Client) RemoveRemoteWithSnapshots(ctx context.Context, name string) (Remote, error) {
+	return call[Remote](ctx, c, changeTimeout, http.MethodDelete, "/v1/backup/remotes/"+url.PathEscape(name)+"?drop_snapshots=1", nil)
 }
 
 // RunBackupTask waits for a task on remotes. The task goes on if ctx ends.

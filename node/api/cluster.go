@@ -9,6 +9,8 @@ import (
 // Settings are the settings of a cluster, and the body of POST /v1/cluster.
 type Settings struct {
 	Timing string `json:"timing"` // auto, lan or wan
+	// Generations is how many deployments of a system the history keeps, with their packages. A request may have only this.
+	Generations int `json:"generations,omitempty"`
 }
 
 // Cluster is the answer of GET /v1/cluster.

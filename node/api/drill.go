@@ -60,6 +60,9 @@ func (d Drill) String() string {
 	}
 	switch d.Verdict {
 	case DrillPassed:
+		if d.Reason != "" {
+			return fmt.Sprintf("%s passed: snapshot %d is whole; %s", what, d.Generation, d.Reason)
+		}
 		return fmt.Sprintf("%s passed: snapshot %d was back on %s in %.1fs", what, d.Generation, d.Node, max(d.RestoreSeconds, 0.1))
 	case DrillShrunk:
 		return what + " found that the data have shrunk: " + d.Reason

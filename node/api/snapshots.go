@@ -21,7 +21,8 @@ type Snapshot struct {
 	At         time.Time  `json:"at"`
 	Node       string     `json:"node"` // name; that took it
 	Holders    []string   `json:"holders"`
-	Checked    *time.Time `json:"checked"` // null: not
+	Remote     string     `json:"remote,omitempty"` // holds it too, or in place of all nodes
+	Checked    *time.Time `json:"checked"`          // null: not
 	Proven     *time.Time `json:"proven"`
 	Encrypted  bool       `json:"encrypted"`
 	Why        string     `json:"why,omitempty"`

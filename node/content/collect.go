@@ -96,6 +96,18 @@ func buildOutputs(s *state.State) map[string]bool {
 // needed returns the trees that must be kept: snapshots and packages. Packages count if they
 // are of a kept generation, of an intent that a rollback can compose again, or of a deployment under way.
 func needed(s *state.State) map[string]bool {
+	trees := neededPackages(s)
+	for _, snap := range s.Snapshots.All() {
+		trees[snap.ID], trees[snap.Facts] = true, true
+	}
+	for _, c := range s.Custody.All() {
+		trees[c.Snapshot] = true
+	}
+	delete(trees, "")
+	return trees
+}
+
+func neededPackages(s *state.State) map[string]bool {
 	trees := map[string]bool{}
 	for _, inst := range s.Specs.All() {
 		addPackages(trees, inst.Spec)
@@ -119,13 +131,6 @@ func needed(s *state.State) map[string]bool {
 			}
 		}
 	}
-	for _, snap := range s.Snapshots.All() {
-		trees[snap.ID], trees[snap.Facts] = true, true
-	}
-	for _, c := range s.Custody.All() {
-		trees[c.Snapshot] = true
-	}
-	delete(trees, "")
 	return trees
 }
 

@@ -13,9 +13,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
@@ -47,6 +49,13 @@ type Config struct {
 	// begins to use the package meanwhile.
 	Move func(pkg, to string, needed func() bool) (gone bool, err error)
 	Log  *slog.Logger
+
+	// Evict makes a remote the holder of a snapshot in place of this node, and returns its name; "" if there is none. Without
+	// Evict and Emit, nothing gives way on a disk that fills.
+	Evict func(context.Context, state.Snapshot) (remote string, err error)
+	Emit  func(api.Event)
+	// Stages is the directory of dumps and scratch instances. History does not give way to what will soon be gone.
+	Stages string
 }
 
 // Store manages this node's packages and snapshots.
@@ -57,8 +66,12 @@ type Store struct {
 	unpacked  *rootfs.Store
 	permits   *permits
 	uploads   *uploads
+	wanted    chan roomRequest
 	fetching  sync.Map // api.Transfer by the snapshotstore.ID of its tree
 	receivers sync.Map // the keys are *string: the node of each AskToHold under way
+
+	relieving sync.Mutex // guards relieved
+	relieved  time.Time
 }
 
 // Open returns a Store, and removes the unfinished work of a killed agent. No package may be in use yet.
@@ -66,7 +79,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	return &Store{cfg: cfg, unpacked: &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects}, permits: newPermits(), uploads: newUploads()}, nil
+	return &Store{cfg: cfg, unpacked: &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects}, permits: newPermits(), uploads: newUploads(), wanted: make(chan roomRequest)}, nil
 }
 
 // Run collects unreferenced data and, on a voter, fetches all deployed packages, until ctx ends.
@@ -74,6 +87,9 @@ func (c *Store) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { c.collect(ctx) })
 	loops.Go(func() { c.holdDeployed(ctx) })
+	if c.cfg.Evict != nil {
+		loops.Go(func() { c.keepRoom(ctx) })
+	}
 	loops.Wait()
 	return nil
 }
@@ -112,6 +128,10 @@ func (c *Store) Unpack(ctx context.Context, pkg string) error {
 	id, err := snapshotstore.ParseID(pkg)
 	if err != nil {
 		return err
+	}
+	if _, err := os.Lstat(c.path(pkg)); err != nil {
+		info, _ := c.cfg.Objects.Info(id) // unpacking meets that error too
+		c.MakeRoom(ctx, int64(info.Bytes))
 	}
 	defer c.dirLocks.Lock(pkg)() // it may be on its way out
 	for _, owners := range formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg) {

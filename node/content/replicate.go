@@ -32,7 +32,7 @@ func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a package id", pkg)}
 		}
 		if err := c.Fetch(ctx, id.String()); err != nil {
-			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("package %.12s is not here and cannot be had: %v", pkg, err), Hint: "Deploy again: the missing files are sent then."}
+			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("package %.12s is not here and cannot be had: %v", pkg, err), Hint: "Deploy again: the missing files are sent then. Packages of old generations give way when a disk fills."}
 		}
 	}
 	if len(pkgs) == 0 {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -39,13 +40,16 @@ func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackag
 
 // runFrom returns the packages whose directories a node uses, or will use at once if a deployment fails.
 func runFrom(s *state.State, node string) map[string]bool {
-	pkgs := map[string]bool{}
+	pkgs, old := map[string]bool{}, map[string]bool{}
+	for _, p := range plan.OldPackages(s) {
+		old[p.Tree] = true
+	}
 	for _, inst := range s.Instances.Prefix(node + "/") {
 		addPackages(pkgs, inst.Spec)
 	}
 	for _, inst := range s.Specs.Prefix(node + "/") {
 		// A third-party module may be part of the package, and has to delete the state one day.
-		if sys := s.Systems.At(inst.System); sys.Settled != sys.Intent || inst.Spec.Type == types.Dysnomia {
+		if sys := s.Systems.At(inst.System); sys.Settled != sys.Intent && !old[inst.Spec.Package] || inst.Spec.Type == types.Dysnomia {
 			addPackages(pkgs, inst.Spec)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 )
 
 // Space is the size of a file system and its free part, in bytes and inodes. Space that only root may use is not free.
@@ -43,10 +45,25 @@ func RoomFor(path string, bytes int64) error {
 		return err
 	}
 	if s.Free < bytes+reserve(s.Size) {
-		return fmt.Errorf("%d bytes are needed and %d are free, of which %d are reserved for the node: %w", bytes, s.Free, reserve(s.Size), syscall.ENOSPC)
+		return fmt.Errorf("%s are needed and %s are free, of which %s are reserved for the node: %w", units.Bytes(bytes), units.Bytes(s.Free), units.Bytes(reserve(s.Size)), syscall.ENOSPC)
 	}
 	return nil
 }
 
 // IsFull reports whether an error says that the disk is full.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// maxHeadroom bounds what housekeeping leaves to the services, beyond the node's own reserve.
+const maxHeadroom = 1 << 30
+
+// Budget returns how many more bytes snapshots, dumps and scratch instances may take. The rest is for the services.
+func (s Space) Budget() int64 { return s.Free - reserve(s.Size) - min(s.Size/20, maxHeadroom) }
+
+// WithinBudget is RoomFor for work that can wait.
+func WithinBudget(path string, bytes int64) error {
+	s, err := SpaceAt(path)
+	if err == nil && s.Budget() < bytes {
+		return fmt.Errorf("%s are needed and %s are free, of which %s are reserved for the services: %w", units.Bytes(bytes), units.Bytes(s.Free), units.Bytes(s.Free-s.Budget()), syscall.ENOSPC)
+	}
+	return err
+}

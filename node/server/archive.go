@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
 
 // Requests about the content of snapshots: export and import as plain archives, differences between two, and a check of
@@ -45,7 +46,7 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	container = cmp.Or(container, presentContainer(s, system, service))
 	snap, err := refusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
 	if err == nil {
-		err = n.cfg.States.Fetch(r.Context(), s, snap)
+		err = n.cfg.States.Reach(r.Context(), s, snap)
 	}
 	if err != nil {
 		return state.Snapshot{}, snapshotstore.ID{}, err
@@ -72,13 +73,15 @@ func presentContainer(s *state.State, system, service string) string {
 // getArchive sends a snapshot as a tar archive. After an error the connection is cut, so that nobody takes the archive
 // for complete.
 func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
-	_, id, err := n.asked(r, "generation")
+	snap, id, err := n.asked(r, "generation")
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	if err := n.cfg.Store.ExportTar(r.Context(), id, w); err != nil {
+	if err := n.cfg.States.Export(r.Context(), snap, r.URL.Query().Get("path"), w); errors.Is(err, archive.ErrNoPath) {
+		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "A path begins at the top of the service's data."})
+	} else if err != nil {
 		n.cfg.Log.Warn("sending an archive", "snapshot", id, "err", err)
 		panic(http.ErrAbortHandler)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -32,6 +33,19 @@ func (n *Server) newBackups() *backup.Manager {
 
 // Uploading returns the keys of the snapshots that this node is backing up.
 func (n *Server) Uploading() map[string]bool { return n.backups.Uploading() }
+
+// Depot returns this node's way to keep snapshots on remotes.
+func (n *Server) Depot() backup.Depot {
+	return backup.Depot{Manager: n.backups, Cluster: n.nodes, Dir: n.cfg.Dir}
+}
+
+func (n *Server) lendDeposited(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
+	frames, err := n.backups.Lend(ctx, access.Node(ctx), q)
+	if err == nil {
+		_, _ = w.Write(frames) // a stream that broke off lacks its end frame
+	}
+	return err
+}
 
 func (n *Server) roundTrips() map[string]time.Duration {
 	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
@@ -102,7 +116,15 @@ func (n *Server) deleteRemote(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.Propose(r.Context(), state.RemoveRemote{Name: remote.Name}); err != nil {
+	var only []string
+	for _, snap := range s.OnlyOnRemote(remote.Name) {
+		only = append(only, fmt.Sprintf("%s/%s@%d", snap.System, snap.Service, snap.Generation))
+	}
+	if len(only) > 0 && r.URL.Query().Get("drop_snapshots") == "" {
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("only remote %s has these snapshots: %.1000s", remote.Name, strings.Join(only, ", ")),
+			Hint: "Keep it until they expire: isonomia backup remote set " + remote.Name + " --read-only. Or give them up with --drop-snapshots."}
+	}
+	if err := n.Propose(r.Context(), state.RemoveRemote{Name: remote.Name, DropSnapshots: len(only) > 0}); err != nil {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("remote %s is removed; its backups stay in %s", remote.Name, remote.URL)})

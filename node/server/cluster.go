@@ -18,7 +18,7 @@ func (n *Server) getCluster(*http.Request) (any, error) { return n.cluster(), ni
 
 func (n *Server) cluster() api.Cluster {
 	s, pace := n.fsm.State(), n.fsm.Pace()
-	out := api.Cluster{ID: s.Cluster.ID, Node: n.cfg.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode)},
+	out := api.Cluster{ID: s.Cluster.ID, Node: n.cfg.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode), Generations: s.Cluster.KeptGenerations()},
 		Timing: api.Timing{RoundTrip: pace.RoundTrip, LogWrite: pace.Write, Backoff: pace.Backoff,
 			HeartbeatTimeout: pace.Heartbeat, ElectionTimeout: pace.Election, DownAfter: reconcile.DownAfter + pace.Slack}}
 	if leader := n.fsm.Leader(); leader != "" {
@@ -33,14 +33,20 @@ func (n *Server) cluster() api.Cluster {
 
 func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, error) {
 	timing := state.Timing(to.Timing)
+	s := n.fsm.State()
+	if timing != "" && to.Generations == s.Cluster.KeptGenerations() { // a client may send back what it has read
+		to.Generations = 0
+	}
 	switch {
-	case !timing.Valid():
+	case to.Generations != 0 && (to.Generations < state.MinGenerations || to.Generations > state.MaxIntents):
+		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("generations must be between %d and %d", state.MinGenerations, state.MaxIntents)}
+	case !timing.Valid() && (timing != "" || to.Generations == 0):
 		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no timing %.40q", timing), Hint: "Choose auto, lan or wan."}
-	case n.fsm.State().Version < state.SettingsVersion:
+	case s.Version < state.SettingsVersion, to.Generations != 0 && s.Version < state.EvictionVersion:
 		return api.Cluster{}, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know settings",
 			Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
-	if err := n.Propose(ctx, state.Configure{Timing: timing}); err != nil {
+	if err := n.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {
 		return api.Cluster{}, err
 	}
 	return n.cluster(), nil

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -50,6 +51,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Deltas.ServeRaw(objects.ServeHTTP),
 		rpc.PushState.ServeRaw(n.takeObjects),
 		callSharesRemote.Serve(n.handleSharesRemote),
+		backup.CallDeposit.Serve(withCaller(n.backups.Deposit)),
+		backup.CallObjects.ServeStream(n.lendDeposited),
 		drill.CallRun.ServeStream(n.obeyDrill),
 		drill.CallObjects.ServeStream(n.lendObjects),
 
@@ -70,6 +73,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		callAddresses.Serve(n.ownAddresses),
 		callTally.Serve(n.ownTally),
 		callUsage.Serve(n.ownUsage),
+		callDisk.Serve(n.ownDisk),
 		callUsageHistory.Serve(n.ownUsageHistory),
 		callListener.Serve(n.ownListener),
 		callProxy.Serve(n.ownProxy),

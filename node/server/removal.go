@@ -176,7 +176,7 @@ func survivor(s *state.State, component, id string) (st api.RemovedState) {
 		return api.RemovedState{Promotion: apiPromotion(s, heir)}
 	}
 	snap, ok := s.NewestOwn(component, func(snap state.Snapshot) bool {
-		return slices.ContainsFunc(snap.Holders, func(h string) bool { return h != id && s.IsMember(h) })
+		return snap.Remote != "" || slices.ContainsFunc(snap.Holders, func(h string) bool { return h != id && s.IsMember(h) })
 	})
 	if ok {
 		st.Generation, st.At = snap.Generation, &snap.At

@@ -57,7 +57,7 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, p reconcile
 	r, snap, began := p.Instance, p.Source, time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.fsm.State().NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
 	if r.Node == n.id.ID || !slices.Contains(snap.Holders, r.Node) {
-		if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
+		if err := n.cfg.States.Reach(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
 			return out, err
 		}
 	}
@@ -68,6 +68,10 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, p reconcile
 	in, pause, err := n.awaitOutcome(ctx, r, rep)
 	if err != nil {
 		return out, err
+	}
+	if n.fsm.State().Custody.At(r.CustodyKey()).Node == "" && in.Outcome == state.Stuck {
+		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("restoring snapshot %d failed, and %s does not have its previous data back yet: %s", snap.Generation, r.Service, in.Reason),
+			Hint: fmt.Sprintf("They are saved, and the cluster keeps trying. See isonomia status --system %s.", r.System)}
 	}
 	if in.Outcome != state.Settled {
 		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %d failed: %s", r.Service, snap.Generation, cmp.Or(in.Reason, string(in.Outcome))),

@@ -275,7 +275,7 @@ func (n *Server) snapshotRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/snapshots/archive", Right: access.Deploy, Handler: n.getArchive,
 		ID: "exportSnapshot", Summary: "Download a snapshot",
-		Params: route.Params{systemParam, serviceParam, snapshotParam("generation"), consistentParam},
+		Params: route.Params{systemParam, serviceParam, snapshotParam("generation"), route.Query[string]("path", "Only this file or directory."), consistentParam},
 		Answer: tarArchive,
 	}, {
 		Pattern: "PUT /v1/snapshots/archive", Right: access.Deploy, Handler: handle(n.putArchive),
@@ -336,7 +336,7 @@ func (n *Server) backupRoutes() []route.Route {
 	}, {
 		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteRemote),
 		ID: "removeRemote", Summary: "Remove a remote",
-		Params: route.Params{route.Path("name", "The remote.")},
+		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Give up the snapshots that only it has.")},
 		Answer: route.JSON[api.Remote](),
 	}, {
 		Pattern: "POST /v1/backup/run", Right: access.Operate, Handler: n.postBackupTask(state.TaskBackup),
@@ -501,6 +501,11 @@ func (n *Server) metricsRoutes() []route.Route {
 		ID: "getUsage", Summary: "Show what nodes and instances use now",
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[api.Usage](),
+	}, {
+		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.known.query(n.getDisks),
+		ID: "getDisks", Summary: "Show what takes the room on each node's disk",
+		Params: route.Params{route.Query[string]("node", "Only this node."), staleHeader},
+		Answer: route.JSON[[]api.NodeDisk](),
 	}, {
 		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageHistory),
 		ID: "getUsageHistory", Summary: "Show the last hour of a service or a node",

@@ -23,7 +23,7 @@ func (n *Server) describe(snap state.Snapshot) api.Snapshot {
 	s := n.known.State()
 	out := api.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, Component: snap.Service, ID: snap.ID,
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
-		Holders: []string{}, Stray: snap.Kind().IsStray(), Encrypted: snap.Encrypted, Checked: known(snap.Checked), Proven: known(snap.Proven), Server: snap.Server}
+		Holders: []string{}, Stray: snap.Kind().IsStray(), Encrypted: snap.Encrypted, Checked: known(snap.Checked), Proven: known(snap.Proven), Server: snap.Server, Remote: snap.Remote}
 	if snap.Verification.Verdict != "" {
 		out.Verification = agent.DescribeVerification(s, snap.Verification)
 	}

@@ -43,7 +43,8 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 
 // BaseBackup begins a chain of the running server of a target, after a cut. It returns the cut from which the chain counts.
 func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut) (snap state.Snapshot, end engine.Cut, err error) {
-	defer d.cfg.Objects.Hold().Release()
+	hold := d.cfg.Objects.Hold()
+	defer hold.Release()
 	d.UseKey(s)
 	snap = state.Snapshot{System: t.Spec.System, Service: t.Spec.Service, Container: t.Spec.Container, Type: t.Spec.Spec.Type, Server: server.Version(), Schema: after.Lineage}
 	if snap.Facts, err = d.putServerFacts(ctx, t, server); err != nil {
@@ -53,7 +54,11 @@ func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server
 	defer cancel(nil)
 	go watchSpace(copying, t.Stage, cancel)
 	base, err := d.withFiles(copying, snap, func(w io.Writer) error { return server.BaseBackup(copying, w) })
+	defer d.Settle(state.Snapshot{ID: base.ID})
 	if err != nil && disk.IsFull(context.Cause(copying)) {
+		hold.Release()
+		last, _ := s.NewestSnapshot(snap.CustodyKey(), nil)
+		d.makeRoom(ctx, last.Size) // for the next try
 		err = fmt.Errorf("it would fill the disk: %w", syscall.ENOSPC)
 	}
 	if err == nil {

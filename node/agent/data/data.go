@@ -7,6 +7,7 @@
 //	STAGE/facts            what the module saw while dumping, one file
 //	STAGE/state            what is restored, until the module takes it; a warm copy lies beside it
 //	STAGE/restoring.json   the snapshot that is replacing the state
+//	STAGE/in-place         marks that the state's own files have become the warm copy
 //
 // When a state moves, the new node makes warm copies while the old instance still runs. So only the last changes are
 // copied during the pause.
@@ -38,6 +39,8 @@ type Config struct {
 	Send func(ctx context.Context, node, component string, frames io.Reader) error
 	Keys Keys // nil: snapshots are not encrypted
 	Log  *slog.Logger
+	// MakeRoom has history give way until so many bytes fit, as far as it can. Optional.
+	MakeRoom func(ctx context.Context, bytes int64)
 }
 
 // Keys provides the keys that encrypt snapshots.
@@ -57,6 +60,11 @@ type Store struct {
 	keyed  atomic.Bool  // Objects has the cluster's key
 	stages locks.ByName // one piece of work at a time in each
 	taken  sync.Map     // components: see Taken
+
+	remotes     Remotes  // nil: all snapshots stay in the cluster
+	warm        sync.Map // warmCopy by component
+	unsent      sync.Map // the keys are IDs of snapshots whose last changes have yet to reach their remote
+	readThrough sync.Map // by Stage, the ID of the snapshot that PrepareLoad has just found whole
 }
 
 // New returns a Store.
@@ -95,8 +103,17 @@ func (d *Store) Key(ctx context.Context, component string) (*[32]byte, error) {
 	return d.cfg.Keys.Key(ctx, component)
 }
 
-// Fetch brings a snapshot here from whichever nodes have it.
+// Fetch brings a snapshot here from whichever nodes have it, or from its remote.
 func (d *Store) Fetch(ctx context.Context, s *state.State, snap state.Snapshot) error {
+	return d.fetch(ctx, s, snap, false)
+}
+
+// Reach is Fetch for a snapshot that is only to be loaded or read. What a remote holds stays there, and is streamed then.
+func (d *Store) Reach(ctx context.Context, s *state.State, snap state.Snapshot) error {
+	return d.fetch(ctx, s, snap, d.isOnRemote(snap))
+}
+
+func (d *Store) fetch(ctx context.Context, s *state.State, snap state.Snapshot, outline bool) error {
 	d.UseKey(s)
 	key := snap.CustodyKey()
 	if snap.Encrypted {
@@ -106,12 +123,15 @@ func (d *Store) Fetch(ctx context.Context, s *state.State, snap state.Snapshot) 
 	}
 	if snap.ID != "" {
 		older, _ := knownRoots(s, key)
-		if err := d.cfg.Fetch(ctx, snap.ID, snapshotstore.FetchOptions{Name: key, Older: older}); err != nil {
+		if err := d.fetchTree(ctx, snap, snap.ID, snapshotstore.FetchOptions{Name: key, Older: older, Outline: outline}); err != nil {
 			return err
 		}
 	}
 	if err := d.fetchFacts(ctx, snap); err != nil || d.cfg.Keys == nil || s.Nodes.At(snap.Node).Server {
 		return err
+	}
+	if outline { // a stream checks the keys itself
+		snap.ID = ""
 	}
 	for _, root := range []string{snap.ID, snap.Facts} { // a worker may have named any
 		if id, err := snapshotstore.ParseID(root); err == nil {
@@ -127,7 +147,7 @@ func (d *Store) fetchFacts(ctx context.Context, snap state.Snapshot) error {
 	if snap.Facts == "" {
 		return nil
 	}
-	return d.cfg.Fetch(ctx, snap.Facts, snapshotstore.FetchOptions{})
+	return d.fetchTree(ctx, snap, snap.Facts, snapshotstore.FetchOptions{})
 }
 
 // Has reports whether all of a snapshot is in this node's store.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
@@ -19,6 +20,8 @@ import (
 const (
 	maxFacts  = 4 << 20 // bytes, as JSON
 	factsFile = "facts.json"
+	// reportPatience is how long a state that was sent here is safe on a full disk, before State has its snapshot.
+	reportPatience = 30 * time.Minute
 )
 
 // Dumped is a state that was put into this node's store.
@@ -68,16 +71,25 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 		return Dumped{}, err
 	}
 	defer d.discard(dir)
+	if last, ok := s.NewestSnapshot(t.Spec.CustodyKey(), nil); ok && users == Running && !types.HasPlainFiles(last.Type) {
+		d.makeRoom(ctx, last.Size)
+	}
 	var p activate.Payload
 	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk
 		p, err = t.Module.Dump(ctx, t.Instance, dir, true)
 	} else {
-		p, err = dumpWithinRoom(ctx, t, dir)
+		err = withinRoom(ctx, dir, func() bool { return hasFiles(dir) }, func(ctx context.Context) (err error) {
+			p, err = t.Module.Dump(ctx, t.Instance, dir, false)
+			return err
+		})
 	}
 	if err != nil {
 		return Dumped{}, DumpError{err}
 	}
-	return d.put(ctx, s, t, p, users, to, false)
+	if to != "" {
+		return d.put(ctx, s, t, p, users, destination{node: to})
+	}
+	return d.place(ctx, s, t, p, users, false)
 }
 
 // DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
@@ -88,7 +100,7 @@ func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(
 	if err != nil {
 		return Dumped{}, err
 	}
-	return d.put(ctx, s, t, p, Ended, "", true)
+	return d.place(ctx, s, t, p, Ended, true)
 }
 
 // keep puts a directory of a component into the store of a node; "": this one.
@@ -105,6 +117,7 @@ func (d *Store) Take(ctx context.Context, s *state.State, component string, fram
 	if _, err := d.Key(ctx, component); err != nil {
 		return err
 	}
+	defer time.AfterFunc(reportPatience, d.cfg.Objects.Hold().Release)
 	if _, err := d.cfg.Objects.ReceiveObjects(ctx, frames); err != nil {
 		return err
 	}
@@ -119,23 +132,32 @@ func (d *Store) Taken(component string) bool {
 	return taken
 }
 
-// put puts a payload into the store of a node; "": this one.
-func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to string, salvage bool) (Dumped, error) {
+// put stores a payload at a destination.
+func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to destination) (Dumped, error) {
 	r, final := t.Spec, users == Ended
 	known, knownFacts := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
 	}
-	info, err := d.keep(ctx, to, r.CustodyKey(), p.Dir, snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: salvage})
+	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Over: to.over}
+	var info snapshotstore.StateInfo
+	var outline *snapshotstore.Outline
+	if to.remote == "" || to.over != nil {
+		info, err = d.keep(ctx, to.node, r.CustodyKey(), p.Dir, opts)
+	} else if outline, err = d.cfg.Objects.PutOutline(ctx, p.Dir, opts); err == nil {
+		defer outline.Close()
+		info = outline.StateInfo
+	}
 	if err != nil {
 		return Dumped{}, err
 	}
 	live := p.Live && users == Running || info.Changed > 0
 	if users != Running && live {
+		d.cfg.Objects.Settle(info.Root)
 		return Dumped{}, fmt.Errorf("the state of %s changed while it was saved, though its services were stopped or paused: another program writes to it", r.Service)
 	}
-	facts, err := d.putFacts(ctx, t, p.Facts, knownFacts, key, to)
+	facts, err := d.putFacts(ctx, t, p.Facts, knownFacts, key, to.node)
 	if err != nil {
 		return Dumped{}, err
 	}
@@ -143,11 +165,12 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Pa
 	if s.Version < state.VerificationVersion {
 		p.Server, p.Schema = "", ""
 	}
-	return Dumped{Fresh: info.Stored, Live: live, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
+	out := Dumped{Fresh: info.Stored, Live: live, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
 		System: r.System, Service: r.Service, Container: r.Container, Type: r.Spec.Type, ID: info.Root.String(), Facts: facts,
 		Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Ownership: p.Ownership, Encrypted: key != nil,
-		Server: p.Server, Schema: p.Schema,
-	}}, nil
+		Server: p.Server, Schema: p.Schema, Remote: to.remote,
+	}}
+	return d.deliver(ctx, out, outline)
 }
 
 // putFacts stores what a module saw while dumping, and returns "" if that is nothing.

@@ -2,7 +2,6 @@ package data
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -26,9 +25,22 @@ type Loaded struct {
 }
 
 // Load replaces the state of a stopped target with a stored snapshot, and verifies the result.
+// Plain files are changed in place if there is no room beside them, so the caller must have saved them.
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
-	began := time.Now()
 	defer d.stages.Lock(string(t.Stage))()
+	err := d.makeWay(ctx, t, snap)
+	var l Loaded
+	if err == nil {
+		l, err = d.load(ctx, t, snap)
+	}
+	if !t.Stage.InPlace() {
+		return l, err
+	}
+	return d.endInPlace(ctx, t, snap, l, err)
+}
+
+func (d *Store) load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
+	began := time.Now()
 	p, written, err := d.unpack(ctx, t, snap)
 	if err == nil && !t.At.IsZero() {
 		err = setTarget(p, t.At)
@@ -56,7 +68,7 @@ func (d *Store) unpack(ctx context.Context, t Target, snap state.Snapshot) (p ac
 			return p, 0, err
 		}
 	}
-	written, err = d.restore(ctx, snap, dir)
+	written, err = d.restore(ctx, snap, dir, t.Stage.InPlace())
 	if err != nil {
 		return p, 0, err
 	}
@@ -98,9 +110,8 @@ func (d *Store) RoomFor(ctx context.Context, stage Stage, snap state.Snapshot) e
 func (d *Store) LayOut(ctx context.Context, stage Stage, snap state.Snapshot) {
 	defer d.stages.Lock(string(stage))()
 	dir, err := stage.path("state")
-	id, idErr := snapshotstore.ParseID(snap.ID)
-	if err = errors.Join(err, idErr); err == nil {
-		_, err = d.cfg.Objects.RestoreState(ctx, id, dir, snapshotstore.RestoreOptions{Warm: true})
+	if err == nil {
+		_, err = d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Warm: true})
 	}
 	if err != nil { // Load begins anew, and tells what is wrong
 		d.cfg.Log.Info("a snapshot is not laid out ahead", "service", snap.Service, "err", err)
@@ -109,7 +120,7 @@ func (d *Store) LayOut(ctx context.Context, stage Stage, snap state.Snapshot) {
 
 // maySparse is the size from which a state is searched for holes. The files of machines and databases may look larger than any
 // disk.
-const maySparse = 1 << 30
+const maySparse = 1 << 20
 
 // Room is how many bytes a snapshot that is in the store takes on a disk.
 func (d *Store) Room(ctx context.Context, snap state.Snapshot) int64 {
@@ -126,28 +137,28 @@ func (d *Store) Room(ctx context.Context, snap state.Snapshot) int64 {
 
 // hasWarmCopy reports whether the store has prepared a directory beside dir.
 func hasWarmCopy(dir string) bool {
-	_, err := os.Lstat(filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)+".warm"))
+	_, err := os.Lstat(filepath.Join(filepath.Dir(dir), warmDir))
 	return err == nil
 }
 
 // restore writes a snapshot into dir and verifies it. It skips the verification if most data came from a warm copy,
-// which was verified earlier.
-func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string) (written uint64, err error) {
+// which was verified earlier, unless that was the state itself.
+func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string, inPlace bool) (written uint64, err error) {
 	id, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
 		return 0, err
 	}
-	info, err := d.cfg.Objects.RestoreState(ctx, id, dir, snapshotstore.RestoreOptions{Discard: true})
-	if whole, looked := d.cfg.Objects.HasTree(ctx, id); err != nil && looked == nil && !whole { // reading found damage: others may have it
+	info, err := d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Discard: true})
+	if whole, looked := d.cfg.Objects.HasTree(ctx, id); err != nil && looked == nil && !whole && !d.isOnRemote(snap) { // reading found damage: others may have it
 		d.cfg.Log.Warn("a snapshot is damaged here", "service", snap.Service, "generation", snap.Generation, "err", err)
 		if err = d.cfg.Fetch(ctx, snap.ID, snapshotstore.FetchOptions{}); err == nil {
 			err = d.fetchFacts(ctx, snap)
 		}
 		if err == nil {
-			info, err = d.cfg.Objects.RestoreState(ctx, id, dir, snapshotstore.RestoreOptions{Discard: true})
+			info, err = d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Discard: true})
 		}
 	}
-	if err != nil || info.Reused > 0 && info.Written <= info.Bytes/4 {
+	if err != nil || !inPlace && info.Reused > 0 && info.Written <= info.Bytes/4 {
 		return info.Written, err
 	}
 	diffs, err := d.cfg.Objects.VerifyState(ctx, id, dir, snapshotstore.VerifyOptions{Most: 3})
@@ -157,29 +168,38 @@ func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string) (w
 	return info.Written, err
 }
 
+func (d *Store) write(ctx context.Context, snap state.Snapshot, dir string, opts snapshotstore.RestoreOptions) (info snapshotstore.RestoreInfo, err error) {
+	err = d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) (err error) {
+		info, err = from.RestoreState(ctx, root, dir, opts)
+		return err
+	})
+	return info, err
+}
+
 // Warm fetches a copy of a state that is still changing elsewhere, and unpacks it into a stage for a later Load. If
 // there is no room, the error satisfies disk.IsFull.
 func (d *Store) Warm(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage) error {
 	need := snap.Size // as files; those of an earlier copy go as these come
-	if !d.holdsAny(s, snap) {
+	if !d.holdsAny(s, snap) && snap.Remote == "" {
 		need *= 2 // in the store
 	}
 	dir, err := stage.path("state")
 	if err != nil {
 		return err
 	}
+	if snap.Remote != "" { // there may be no room for more than one copy
+		need -= disk.Used(ctx, string(stage))
+	}
+	d.makeRoom(ctx, need)
 	if err := disk.RoomFor(string(stage), need); err != nil {
 		return err
 	}
-	if err := d.Fetch(ctx, s, snap); err != nil {
-		return err
-	}
-	id, err := snapshotstore.ParseID(snap.ID)
-	if err != nil {
+	defer d.cfg.Objects.Hold().Release() // State does not know this copy
+	if err := d.Reach(ctx, s, snap); err != nil {
 		return err
 	}
 	defer d.stages.Lock(string(stage))()
-	_, err = d.cfg.Objects.RestoreState(ctx, id, dir, snapshotstore.RestoreOptions{Warm: true})
+	_, err = d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Warm: true})
 	return err
 }
 

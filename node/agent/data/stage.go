@@ -39,8 +39,11 @@ func (s Stage) empty(what string) (string, error) {
 }
 
 // Sweep removes the leftovers of interrupted work, but keeps the marker of an unfinished restore. Losing a warm copy
-// only costs time.
+// only costs time, unless that is what a restore in place has left of the state.
 func (s Stage) Sweep() error {
+	if s.InPlace() {
+		return nil
+	}
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
 		if e.Name() != restoringFile {

@@ -19,15 +19,29 @@ const (
 	// A scratch server needs room for itself and its log, and for tables and indexes of about serverGrowth times their dump.
 	serverRoom   = 300 << 20
 	serverGrowth = 2
-	// A test restore or a dump leaves a twentieth of the disk to the services, and at most maxHeadroom.
-	maxHeadroom = 1 << 30
-	spaceEvery  = 250 * time.Millisecond
+	spaceEvery   = 250 * time.Millisecond
 )
 
 // TestRestore restores a snapshot into a scratch target, all of whose files lie in its stage. An error is the snapshot's
 // fault, unless it is activate.ErrUntried.
 func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
 	return t.Stage.Try(ctx, 0, func(ctx context.Context) error { return d.testRestore(ctx, s, t, snap) })
+}
+
+// CompareAsStream stands in for a TestRestore of plain files that finds no room: it reads each of them, and compares its hashes.
+func (d *Store) CompareAsStream(ctx context.Context, s *state.State, snap state.Snapshot) error {
+	if err := d.Reach(ctx, s, snap); err != nil {
+		return activate.Untried(err)
+	}
+	err := d.compareAsStream(ctx, snap)
+	if Hindered(err) || ctx.Err() != nil || d.heldElsewhere(snap) {
+		return activate.Untried(err)
+	}
+	return err
+}
+
+func (d *Store) heldElsewhere(snap state.Snapshot) bool {
+	return slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node })
 }
 
 // Try runs a test in a scratch stage if there is room for need bytes, and ends it before it fills the disk. What is the
@@ -53,7 +67,7 @@ func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) e
 // Hindered reports whether the error of a load is the machine's fault, and so says nothing about the snapshot.
 func Hindered(err error) bool {
 	causes := []error{activate.ErrUntried, activate.ErrBusy, context.DeadlineExceeded, syscall.EMFILE, syscall.ENOMEM, syscall.EROFS, syscall.EIO}
-	return disk.IsFull(err) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+	return disk.IsFull(err) || errors.As(err, new(RemoteError)) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
@@ -68,7 +82,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 	}
 	p, err := d.unpackForTest(ctx, s, t, snap, types.Of(t.Instance.Type).HasLogin())
 	switch {
-	case err != nil && slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node }):
+	case err != nil && d.heldElsewhere(snap):
 		return activate.Untried(err) // that node's copy may be whole
 	case err != nil:
 		return err
@@ -88,7 +102,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 }
 
 func (d *Store) unpackForTest(ctx context.Context, s *state.State, t Target, snap state.Snapshot, onServer bool) (activate.Payload, error) {
-	if err := d.Fetch(ctx, s, snap); err != nil {
+	if err := d.Reach(ctx, s, snap); err != nil {
 		return activate.Payload{}, err
 	}
 	if err := roomForTest(t.Stage, scratchRoom(d.Room(ctx, snap), onServer)); err != nil {
@@ -106,11 +120,7 @@ func scratchRoom(files int64, onServer bool) int64 {
 }
 
 func roomForTest(stage Stage, need int64) error {
-	space, err := disk.SpaceAt(string(stage))
-	if err == nil {
-		err = disk.RoomFor(string(stage), need+min(space.Size/20, maxHeadroom))
-	}
-	if err != nil {
+	if err := disk.WithinBudget(string(stage), need); err != nil {
 		return fmt.Errorf("no room for a scratch instance in %s: %w", stage, err)
 	}
 	return nil

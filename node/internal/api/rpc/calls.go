@@ -98,7 +98,8 @@ type WarmCopy struct {
 	Fresh uint64 `json:"fresh"` // bytes that the store of its node did not have
 	Size  int64  `json:"size"`  // bytes that it takes on a disk
 
-	Encrypted bool `json:"encrypted,omitempty"`
+	Encrypted bool   `json:"encrypted,omitempty"`
+	Remote    string `json:"remote,omitempty"` // that has it in place of the node
 }
 
 // LoginsRequest names the instance of a database.

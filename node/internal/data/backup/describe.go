@@ -19,6 +19,7 @@ const shownNames = 20
 // Describe returns a remote as the API shows it.
 func Describe(r state.Remote) api.Remote {
 	out := api.Remote{Name: r.Name, URL: r.URL, Keep: r.Keep, Lock: r.Lock, LimitRate: r.Rate, ReadOnly: !r.Writable(), LastBackup: orNull(r.Last.At), Damage: r.Damage.Message}
+	out.Traffic, out.TrafficBefore = api.RemoteTraffic(r.Traffic), api.RemoteTraffic(r.TrafficBefore)
 	if r.Writable() {
 		out.Failure = cmp.Or(r.Tasks[state.TaskBackup].Failure.Message, r.Tasks[state.TaskPrune].Failure.Message, r.Tasks[state.TaskCheck].Failure.Message)
 	}
@@ -69,9 +70,9 @@ func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
 	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
 	out.LastVerified = orNull(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
-	if drilled {
+	if restored := drilled && drill.Reason == ""; restored { // one with a reason was only read
 		out.LastProven, out.RestoreSeconds = orNull(drill.At), seconds(drill.Restore)
-	} else if verified.Verification.Verdict == state.VerdictVerified {
+	} else if onlyRead := types.HasPlainFiles(verified.Type) && verified.Verification.Reason != ""; !onlyRead && verified.Verification.Verdict == state.VerdictVerified {
 		out.RestoreSeconds = seconds(verified.Verification.Took)
 	}
 	for name, remote := range s.Remotes.Refs("") {

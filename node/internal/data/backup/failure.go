@@ -23,7 +23,7 @@ var causes = []struct {
 	{remote.ErrLogin, state.CauseLogin}, {remote.ErrDenied, state.CauseLogin}, {remote.ErrUntrusted, state.CauseLogin},
 	{remote.ErrFull, state.CauseFull}, {remote.ErrUnavailable, state.CauseUnavailable}, {remote.ErrMissing, state.CauseMissing},
 	{errSealed, state.CauseKeys}, {repository.ErrUnknownKey, state.CauseKeys}, {repository.ErrDamaged, state.CauseDamaged},
-	{errHalfTaken, state.CauseMissing}, {errIncomplete, state.CauseSource},
+	{errHalfTaken, state.CauseMissing}, {errIncomplete, state.CauseSource}, {remote.ErrLifecycle, state.CauseLifecycle},
 }
 
 func causeOf(err error) state.FailureCause {

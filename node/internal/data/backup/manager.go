@@ -51,9 +51,11 @@ type Config struct {
 
 // Manager does the cluster's work on remotes. Its methods work only on the leader.
 type Manager struct {
-	cfg     Config
-	uploads sync.Map // api.BackupProgress by the name of the remote
-	sources sync.Map // the *state.State that is being backed up, by the name of the remote
+	cfg      Config
+	uploads  sync.Map // api.BackupProgress by the name of the remote
+	sources  sync.Map // the *state.State that is being backed up, by the name of the remote
+	workers  sync.Map // *worker with a claim, by the name of the remote
+	streamed sync.Map // when each *state.Snapshot was deposited that may not be in State yet
 }
 
 // New returns a Manager that does nothing before Lead.

@@ -156,6 +156,16 @@ func (r *Reader) Fetch(ctx context.Context, into *snapshotstore.Store, scope rep
 	return r.repo.Fetch(ctx, into, scope, root, opts)
 }
 
+// NameIn returns the name under which a cluster has the remote that r reads; "" if it has not.
+func (r *Reader) NameIn(s *state.State) string {
+	for name, cfg := range s.Remotes.Refs("") {
+		if cfg.URL == r.url.String() {
+			return name
+		}
+	}
+	return ""
+}
+
 // Recovered returns the remotes of a backup's State for a cluster that is made from it, and has the given managers'
 // keys. All are read-only. The one that r reads gets r's address, login and keys, which may be newer.
 func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Time) (all []state.RemoteConfig, err error) {

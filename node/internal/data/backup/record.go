@@ -86,6 +86,7 @@ func parseBackup(record repository.Backup) (Backup, error) {
 			if err := json.Unmarshal(item.Meta, &snap); err != nil {
 				return b, fmt.Errorf("backup %s, %s: %w", b.ID, item.Scope, err)
 			}
+			snap.Remote = "" // that name may mean nothing to the reader
 			b.Snapshots = append(b.Snapshots, snap)
 		}
 	}

@@ -105,7 +105,7 @@ func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
 	}
 	refs, kept, err := w.retention(ctx, r, w.brokenBackups())
 	if err == nil {
-		_, err = r.repo.ExtendLocks(ctx, slices.DeleteFunc(refs, func(ref repository.BackupRef) bool { return kept[ref.ID] != "" }))
+		_, err = r.repo.ExtendLocks(ctx, expired(refs, kept))
 	}
 	if err != nil {
 		return fmt.Errorf("extend the locks: %w", err)
@@ -115,7 +115,7 @@ func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
 
 // prune drops the expired backups, and with damaged also the broken ones that have nothing for the last time.
 func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, error) {
-	found, err := r.repo.Check(ctx, repository.CheckOptions{})
+	found, err := w.checkKept(ctx, r, repository.CheckOptions{})
 	if err != nil {
 		return outcome{}, err
 	}
@@ -127,7 +127,12 @@ func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, e
 		unwanted := damaged && has(found.Broken, ref)
 		return kept[ref.ID].Irreplaceable() || kept[ref.ID] != "" && !unwanted
 	})
-	pruned, err := r.repo.Prune(ctx, drop)
+	if damaged {
+		if err := w.writeOff(ctx, found.BrokenDeposits); err != nil {
+			return outcome{}, err
+		}
+	}
+	pruned, err := w.dropBackups(ctx, r, drop)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -147,6 +152,42 @@ func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, e
 	return out, nil
 }
 
+// dropBackups prunes. On a full remote it does not wait a day for the space.
+func (w *worker) dropBackups(ctx context.Context, r *Reader, drop []repository.BackupRef) (pruned repository.PruneResult, err error) {
+	if w.cfg.Replica.State().Remotes.At(w.remote.Name).Tasks[state.TaskBackup].Failure.Cause != state.CauseFull {
+		if pruned, err = r.repo.Prune(ctx, drop); !errors.Is(err, remote.ErrFull) {
+			return pruned, err
+		}
+	}
+	w.uploading.Lock()
+	defer w.uploading.Unlock()
+	rest, err := r.repo.PruneFull(ctx, drop)
+	rest.Dropped, rest.Freed = rest.Dropped+pruned.Dropped, rest.Freed+pruned.Freed
+	return rest, err
+}
+
+// checkKept passes over the expired backups, of which a lock may preserve thousands. They count once a kept one is broken.
+func (w *worker) checkKept(ctx context.Context, r *Reader, opts repository.CheckOptions) (repository.CheckResult, error) {
+	if w.remote.Writable() && opts.ReadBytes >= 0 {
+		refs, kept, err := w.retention(ctx, r, w.brokenBackups())
+		if err != nil {
+			return repository.CheckResult{}, err
+		}
+		opts.Skip = expired(refs, kept)
+	}
+	found, err := r.repo.Check(ctx, opts)
+	if err != nil || len(found.Broken) == 0 || len(opts.Skip) == 0 {
+		return found, err
+	}
+	all, err := r.repo.Check(ctx, repository.CheckOptions{})
+	found.Backups, found.Broken = all.Backups, all.Broken
+	return found, err
+}
+
+func expired(refs []repository.BackupRef, kept map[string]plan.KeepReason) []repository.BackupRef {
+	return slices.DeleteFunc(refs, func(ref repository.BackupRef) bool { return kept[ref.ID] != "" })
+}
+
 // check looks for damage. It fails only if it cannot look.
 func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, error) {
 	opts := repository.CheckOptions{ReadBytes: checkSample}
@@ -160,7 +201,7 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 	if err != nil {
 		return outcome{}, err
 	}
-	found, err := r.repo.Check(ctx, opts)
+	found, err := w.checkKept(ctx, r, opts)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -171,7 +212,7 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 	}
 	damage := damageOf(found, refs)
 	if damage.Cause == "" && before.Writable() {
-		if damage, err = w.tampering(ctx, r); err != nil {
+		if damage, err = w.threat(ctx, r); err != nil {
 			return outcome{}, err
 		}
 	}
@@ -180,6 +221,17 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 		out.next = state.TaskBackup // which repairs what it can
 	}
 	return out, nil
+}
+
+// threat finds what endangers backups that are still whole.
+func (w *worker) threat(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
+	switch err := remote.CheckLifecycle(ctx, r.store); {
+	case errors.Is(err, remote.ErrLifecycle):
+		return failureOf(err, time.Now().UTC()), nil
+	case err != nil:
+		return state.RemoteFailure{}, err
+	}
+	return w.tampering(ctx, r)
 }
 
 // tampering finds objects that another program has deleted or overwritten, and that the bucket's versions still have.
@@ -207,12 +259,18 @@ func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.R
 	switch {
 	case len(found.Broken)+len(texts) == 0:
 		return state.RemoteFailure{}
+	case len(found.Broken) == 0 && len(found.BrokenDeposits) > 0:
+		damage.Cause = state.CauseLost
+		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" that it holds in place of a node cannot be restored in full")
 	case len(found.Broken) == 0:
 	case len(refs) > 0 && has(found.Broken, refs[0]):
 		texts = slices.Insert(texts, 0, "the newest backup cannot be restored in full")
 	default:
 		damage.Cause = state.CauseLost
 		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest can")
+	}
+	if len(found.BrokenDeposits) > 0 {
+		texts[0] += " (try isonomia backup run first: it sends again what the services' files still have)"
 	}
 	damage.Message = brief(some(texts, shownDamages, "; "))
 	return damage

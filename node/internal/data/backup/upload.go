@@ -37,6 +37,10 @@ type upload struct {
 
 // backUp makes a backup of s. It goes on without what the cluster cannot read, and then also returns errIncomplete.
 func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome, error) {
+	w.backingUp.Lock()
+	defer w.backingUp.Unlock()
+	w.uploading.RLock()
+	defer w.uploading.RUnlock()
 	w.sources.Store(w.remote.Name, s)
 	defer w.sources.Delete(w.remote.Name)
 	defer w.uploads.Delete(w.remote.Name)
@@ -55,16 +59,20 @@ func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome
 	return out, err
 }
 
-func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (*upload, error) {
+func (w *worker) publishKeys(ctx context.Context, r *Reader, s *state.State) error {
 	keys, err := w.cfg.Keys.RecoveryRecipients(s.Cluster)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var recipients []repository.Recipient
 	for _, key := range keys {
 		recipients = append(recipients, repository.Recipient(key))
 	}
-	if err := r.repo.PublishKeys(ctx, recipients, slices.Concat(r.ManagersKeys...)); err != nil {
+	return r.repo.PublishKeys(ctx, recipients, slices.Concat(r.ManagersKeys...))
+}
+
+func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (_ *upload, err error) {
+	if err := w.publishKeys(ctx, r, s); err != nil {
 		return nil, err
 	}
 	u := &upload{worker: w, from: s}
@@ -154,8 +162,12 @@ func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolder
 	}
 	now := u.cfg.Replica.State() // an upload may take hours
 	holders := slices.Concat([]string{snap.Node}, snap.Holders, now.Snapshots.At(snap.Key()).Holders)
-	err := u.add(ctx, ScopeOf(component), u.cfg.Sources(holders), snap.ID, snap.Facts)
-	if err != nil && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {
+	sources, holding := u.cfg.Sources(holders), cmp.Or(now.Snapshots.At(snap.Key()).Remote, snap.Remote)
+	if holding != "" && holding != u.remote.Name {
+		sources = append(sources, otherRemote{u.Manager, ObjectsRequest{Remote: holding, Component: component}})
+	}
+	err := u.add(ctx, ScopeOf(component), sources, snap.ID, snap.Facts)
+	if err != nil && holding == "" && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {
 		return fmt.Errorf("%s is down, and no other node that is up has a copy", now.NodeName(snap.Node))
 	}
 	return err

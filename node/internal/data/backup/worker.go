@@ -32,9 +32,15 @@ type worker struct {
 	remote  state.Remote
 	cluster state.Cluster
 	claim   uint64
+	life    context.Context // ends with the worker
+	meter   remote.Meter    // since the last record
 
-	opening sync.Mutex // guards reader
-	reader  *Reader
+	uploading sync.RWMutex // shared by uploads; a prune of a full remote excludes them
+	backingUp sync.Mutex   // an eviction waits for it: a backup knows only the packs of when it began
+
+	opening  sync.Mutex // guards reader
+	reader   *Reader
+	recalled recallingStore
 
 	recording sync.Mutex // held from reading the remote's row until it is replaced
 
@@ -63,14 +69,15 @@ func (w *worker) run(ctx context.Context) (err error) {
 		return err
 	}
 	g, both := errgroup.WithContext(ctx)
+	w.life = both
+	w.workers.Store(w.remote.Name, w)
 	g.Go(func() error { return w.loop(both, state.TaskBackup) })
 	g.Go(func() error { // these may take hours
 		return w.loop(both, state.TaskPruneDamaged, state.TaskPrune, state.TaskReadData, state.TaskCheck)
 	})
 	err = g.Wait()
-	if w.reader != nil {
-		_ = w.reader.Close() // nothing is buffered
-	}
+	w.workers.Delete(w.remote.Name)
+	w.close()
 	if errors.Is(err, errTakenOver) {
 		cfg := w.remote.RemoteConfig
 		cfg.ReadOnly, cfg.Since = state.ReadOnlyTakenOver, time.Now().UTC()
@@ -133,6 +140,9 @@ func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteT
 		return errClaimEnded // s must not go out under the old key
 	}
 	out, err := w.perform(ctx, s, task)
+	if err != nil && !errors.Is(err, errIncomplete) { // a wrong listing may be the cause
+		w.recalled.forget()
+	}
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -154,7 +164,7 @@ func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteT
 	case err != nil:
 		return outcome{}, err
 	case task == state.TaskBackup:
-		return w.backUp(ctx, r, s)
+		return w.backUp(thrifty(ctx, r), r, s)
 	case task.Writes():
 		return w.prune(ctx, r, task == state.TaskPruneDamaged)
 	}
@@ -172,16 +182,34 @@ func (w *worker) open(ctx context.Context) (*Reader, error) {
 		return nil, err
 	}
 	line := &uplink{roundTrips: w.cfg.RoundTrips}
-	r, err := dial(ctx, w.remote.RemoteConfig, managers, remote.Options{Throttle: line.wait})
+	r, err := dial(ctx, w.remote.RemoteConfig, managers, remote.Options{Throttle: line.wait, Meter: &w.meter})
 	if err != nil {
 		return nil, err
 	}
-	fenced := &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.fence(ctx, r) }}
-	if r.repo, err = repository.Open(ctx, fenced, r.creds.Ring, repositoryOptions(w.remote.RemoteConfig)); err != nil {
+	options := repositoryOptions(w.remote.RemoteConfig)
+	options.Deposits = w.deposits
+	w.recalled.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.fence(ctx, r) }}
+	if r.repo, err = repository.Open(ctx, &w.recalled, r.creds.Ring, options); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	w.reader = r
 	return r, nil
+}
+
+func (w *worker) close() {
+	w.opening.Lock()
+	defer w.opening.Unlock()
+	if w.reader != nil {
+		_ = w.reader.Close() // nothing is buffered
+	}
+}
+
+// thrifty returns a context in which the remote is not listed again and again. To list a directory costs nothing.
+func thrifty(ctx context.Context, r *Reader) context.Context {
+	if r.url.Scheme == remote.Directory {
+		return ctx
+	}
+	return recalling(ctx)
 }
 
 func (w *worker) record(ctx context.Context, task state.RemoteTask, record state.TaskRecord, out outcome) error {
@@ -204,6 +232,9 @@ func (w *worker) record(ctx context.Context, task state.RemoteTask, record state
 	c.Task, c.Record, c.Backup, c.Damage = task, record, out.backup, before.Damage
 	if out.damage != nil {
 		c.Damage = *out.damage
+	}
+	if w.cfg.Replica.State().Version >= state.EvictionVersion {
+		c.Traffic = state.Traffic{Month: record.At.Format("2006-01"), Requests: w.meter.Requests.Swap(0), Sent: w.meter.Sent.Swap(0), Received: w.meter.Received.Swap(0)}
 	}
 	cmds := []state.Command{c}
 	if out.next != "" {

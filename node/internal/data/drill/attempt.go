@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
@@ -155,20 +156,35 @@ func (a *attempt) candidates() ([]string, error) {
 func (a *attempt) tryNodes(ctx context.Context) error {
 	nodes, err := a.candidates()
 	opening := time.Since(a.began)
+	cramped := ""
 	for _, node := range nodes {
 		if a.result.Verdict == state.DrillPassed || ctx.Err() != nil || a.result.Verdict == state.DrillFailed && node != a.subject.Node {
 			continue
 		}
-		name := a.cfg.Replica.State().NodeName(node)
-		report, err := a.runOn(ctx, node, func(m Message) {
-			a.tell(api.DrillEvent{Step: fmt.Sprintf("%s: %s %s", name, m.Stage, m.What), Done: m.Done, Total: m.Total})
-		})
+		report, err := a.tryNode(ctx, node, opening)
 		if err != nil {
 			return err
 		}
-		a.take(report, name, opening)
+		if report.NoRoom {
+			cramped = node
+		}
+	}
+	if a.order.AsStream = cramped != "" && a.result.Verdict == state.DrillUntried && types.HasPlainFiles(a.subject.Spec.Type); a.order.AsStream {
+		a.order.Verify = nil
+		_, err = a.tryNode(ctx, cramped, opening)
 	}
 	return err
+}
+
+func (a *attempt) tryNode(ctx context.Context, node string, opening time.Duration) (Report, error) {
+	name := a.cfg.Replica.State().NodeName(node)
+	report, err := a.runOn(ctx, node, func(m Message) {
+		a.tell(api.DrillEvent{Step: fmt.Sprintf("%s: %s %s", name, m.Stage, m.What), Done: m.Done, Total: m.Total})
+	})
+	if err == nil {
+		a.take(report, name, opening)
+	}
+	return report, err
 }
 
 // take makes a node's report the result, unless an earlier one says more.

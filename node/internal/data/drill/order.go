@@ -21,6 +21,8 @@ import (
 type Order struct {
 	// AfterSubject is how many members follow the subject, which is then a volume. The last of them runs Verify.
 	AfterSubject int `json:",omitempty"`
+	// AsStream asks only to read the subject's files, because no node has room for them.
+	AsStream bool `json:",omitempty"`
 
 	ID      string
 	Version int            // of State
@@ -91,6 +93,7 @@ type Report struct {
 	Restore time.Duration // until the subject was healthy
 	Amounts state.Amounts
 	Omitted []string // see activate.Payload.Omit
+	NoRoom  bool     `json:",omitempty"` // that is why it is untried
 }
 
 // Sources returns the remote's objects of a component's snapshots, or for "" those of the packages.

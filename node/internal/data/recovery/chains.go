@@ -37,7 +37,7 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 	}
 	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
-		if err == nil {
+		if snap.Remote = ""; err == nil { // it is here now
 			return snap, nil
 		}
 		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)

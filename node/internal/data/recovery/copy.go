@@ -35,7 +35,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	default:
 		snaps := slices.Concat(s.ComponentSnapshots(from), s.ComponentSnapshots(s.Custody.At(from).Carrier))
 		if snap, err = pick(snaps, holding(s, snaps, from, to, req.Generation), req.Generation, "the cluster"); err == nil {
-			snap.Why, err = "", r.cfg.FetchSnapshot(ctx, s, snap)
+			snap.Why, snap.Remote, err = "", "", r.cfg.FetchSnapshot(ctx, s, snap)
 		}
 	}
 	if err != nil {
@@ -59,6 +59,9 @@ func (r *Recoverer) adopt(ctx context.Context, snap state.Snapshot, to state.Ins
 	out = state.Snapshot{System: to.System, Service: to.Service, Container: to.Container, Type: snap.Type, ID: snap.ID, Facts: snap.Facts, Size: snap.Size,
 		Files: snap.Files, Ownership: snap.Ownership, Encrypted: key != nil, Server: snap.Server, Schema: snap.Schema, Node: r.cfg.Node, At: time.Now().UTC(),
 		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, stamp(snap.At), snap.Why)}
+	if out.Remote = snap.Remote; out.Remote != "" {
+		return out, nil
+	}
 	if from := snap.CustodyKey(); from == to.CustodyKey() && checkKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
 		return out, nil
 	}
@@ -87,6 +90,12 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component st
 		return snap, err
 	}
 	snap.Why = ", from backup " + src.backup.ID
+	own := r.cfg.Vault.All(to.CustodyKey())
+	needsRecoding := component != to.CustodyKey() || slices.ContainsFunc(src.reader.SnapshotKeys(src.state, component), func(k [32]byte) bool { return !slices.Contains(own, k) })
+	if name := r.leavesOn(src, snap, snap.Size); name != "" && !needsRecoding {
+		snap.Remote = name
+		return snap, nil
+	}
 	return r.download(ctx, src, snap, key, nil)
 }
 

@@ -65,7 +65,12 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 }
 
 // Export writes a snapshot as a tar archive, once all of it has arrived in the directory scratch. progress may be nil.
-func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
+func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) error {
+	return o.ExportPart(ctx, of, "", scratch, w, progress)
+}
+
+// ExportPart is Export for one file or directory, unless path is "". It downloads little else.
+func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
 	snap, err := pick(o.src.backup.Snapshots, state.CustodyKey(of.System, of.Service, of.Type), of.Generation, "the backup")
 	if err != nil {
 		return err
@@ -79,6 +84,11 @@ func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch s
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+	if path != "" {
+		return o.src.stream(ctx, store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+			return from.ExportPart(ctx, root, path, w)
+		})
+	}
 	snap.Facts = "" // an archive has none, so damage to them does not matter
 	if err := o.src.fetch(ctx, store, snap, progress); err != nil {
 		return err

@@ -227,7 +227,7 @@ func (t *site) fetchState(ctx context.Context, sys *api.RecoveredSystem, compone
 		next := wanted[len(wanted)-1]
 		i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Generation == next.Generation })
 		fetched[next.Generation] = true
-		snaps[i], err = t.download(ctx, t.src, next, key, t.meter(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
+		snaps[i], err = t.obtain(ctx, next, key, t.meter(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
 		if isDamage(err) {
 			snaps, sys.Warnings = slices.Delete(snaps, i, i+1), append(sys.Warnings, "left out: "+err.Error())
 		} else if err != nil {
@@ -269,7 +269,7 @@ func (t *site) resume(ctx context.Context, sys *api.RecoveredSystem) error {
 		}
 		held := state.HoldSnapshots{Node: t.cfg.Node}
 		for _, snap := range t.cfg.Replica.State().ComponentSnapshots(component) {
-			if slices.ContainsFunc(plan.UsableSnapshots(got, component), func(x state.Snapshot) bool { return x.ID == snap.ID }) {
+			if slices.ContainsFunc(plan.UsableSnapshots(got, component), func(x state.Snapshot) bool { return x.ID == snap.ID && x.Remote == "" }) {
 				held.Items = append(held.Items, state.HeldSnapshot{Key: snap.Key(), ID: snap.ID})
 			}
 		}

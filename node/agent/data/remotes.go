@@ -1,0 +1,231 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// A snapshot that would crowd the disk is streamed to a remote. The store gets only its outline, and lends the chunks from
+// the files while the leader uploads them. What changes until the writers are paused is stored, and follows once they run again.
+
+// Remotes hold snapshots in place of this node's store.
+type Remotes interface {
+	// RemoteFor returns the remote for a component's snapshots; "" if there is none.
+	RemoteFor(component string) string
+	// Holding returns the remote that holds a snapshot by now; "" if none does.
+	Holding(state.Snapshot) string
+	// Deposit returns once snap.Remote has a snapshot; of a warm copy, what has not changed meanwhile.
+	Deposit(ctx context.Context, snap state.Snapshot, warm bool) (sent int64, err error)
+	// Sources returns where to read a snapshot that a remote holds.
+	Sources(state.Snapshot) []snapshotstore.Source
+}
+
+// UseRemotes must be called before the Store is used, if at all.
+func (d *Store) UseRemotes(r Remotes) { d.remotes = r }
+
+func (d *Store) isOnRemote(snap state.Snapshot) bool {
+	return d.remotes != nil && d.remotes.Holding(snap) != ""
+}
+
+// warmCopy is the last copy of a state that was changing.
+type warmCopy struct {
+	snapshot state.Snapshot
+	outline  *snapshotstore.Outline // nil unless it was streamed
+}
+
+// destination says where put sends a state. The zero value is this node's store.
+type destination struct {
+	node    string
+	remote  string
+	over    *snapshotstore.Outline // what remote has already
+	salvage bool
+}
+
+// place puts a payload into the store, or streams it to a remote if it would crowd the disk.
+func (d *Store) place(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, salvage bool) (Dumped, error) {
+	component := t.Spec.CustodyKey()
+	found, _ := d.warm.Load(component)
+	warm, _ := found.(warmCopy)
+	if users == Still { // no time for a remote
+		return d.put(ctx, s, t, p, users, destination{remote: warm.snapshot.Remote, over: warm.outline})
+	}
+	here, far := destination{salvage: salvage}, destination{salvage: salvage}
+	if d.remotes != nil && d.cfg.Keys != nil {
+		far.remote = d.remotes.RemoteFor(component)
+	}
+	var growth int64
+	if nearlyStored := users == Ended && warm.snapshot.ID != "" && warm.outline == nil; far.remote != "" && !nearlyStored {
+		growth = d.crowding(ctx, s, t, p.Dir)
+	}
+	fits := disk.WithinBudget(string(t.Stage), growth) == nil
+	if quickerHere := users == Ended && warm.outline == nil && fits; growth == 0 || quickerHere {
+		out, err := d.putHere(ctx, s, t, p, users, here)
+		if !disk.IsFull(err) || far.remote == "" {
+			return out, err
+		}
+	}
+	out, err := d.put(ctx, s, t, p, users, far)
+	if !errors.As(err, new(RemoteError)) {
+		return out, err
+	}
+	if growth > 0 && fits {
+		return d.putHere(ctx, s, t, p, users, here)
+	}
+	return out, fmt.Errorf("its %s do not fit on the disk a second time (%w), and cannot go to %w", units.Bytes(out.Snapshot.Size), syscall.ENOSPC, err)
+}
+
+// crowding estimates by how much a snapshot of dir grows the store, if that leaves less than plan.Comfort. Else it returns 0.
+func (d *Store) crowding(ctx context.Context, s *state.State, t Target, dir string) int64 {
+	space, err := disk.SpaceAt(string(t.Stage))
+	spare := space.Free - plan.Comfort(space.Size)
+	if allWouldFit := space.Size-space.Free <= spare; err != nil || allWouldFit {
+		return 0
+	}
+	stored, _ := s.NewestSnapshot(t.Spec.CustodyKey(), func(x state.Snapshot) bool { return slices.Contains(x.Holders, d.cfg.Node) })
+	if growth := disk.Used(ctx, dir) - stored.Size; growth > max(spare, smallDump) {
+		return growth
+	}
+	return 0
+}
+
+// RemoteError is a failure of a remote, or of the leader on the way to it. It says nothing about the data.
+type RemoteError struct{ error }
+
+// blameRemote makes the failure of a source a RemoteError, and says where a missing object should have been.
+func (d *Store) blameRemote(snap state.Snapshot, err error) error {
+	if failed, ok := errors.AsType[*snapshotstore.SourceError](err); ok {
+		return RemoteError{fmt.Errorf("%s: %w", failed.Source, failed.Err)}
+	}
+	if errors.Is(err, snapshotstore.ErrMissing) {
+		return fmt.Errorf("%s: the snapshot is damaged there; isonomia backup run sends again what the files still have: %w", plan.RemoteLabel(d.remotes.Holding(snap)), err)
+	}
+	return err
+}
+
+// deliver ends a put. An outline goes to its remote now, while its files are there; what was put over one, in Record.
+func (d *Store) deliver(ctx context.Context, out Dumped, outline *snapshotstore.Outline) (Dumped, error) {
+	snap := out.Snapshot
+	if outline != nil {
+		sent, err := d.remotes.Deposit(ctx, snap, out.Live)
+		if err != nil {
+			d.Settle(snap)
+			return out, RemoteError{err}
+		}
+		out.Fresh, out.Snapshot.Stored = uint64(sent), sent
+	} else if snap.Remote != "" {
+		d.unsent.Store(snap.ID, nil)
+	}
+	var next warmCopy
+	if out.Live {
+		next = warmCopy{snap, outline}
+	}
+	d.replaceWarm(snap.CustodyKey(), next)
+	return out, nil
+}
+
+// Record calls add for a snapshot once that is whole at its holder. Afterwards only State keeps it in the store.
+func (d *Store) Record(ctx context.Context, snap state.Snapshot, add func() error) error {
+	if _, unsent := d.unsent.LoadAndDelete(snap.ID); unsent && snap.Remote != "" {
+		if _, err := d.remotes.Deposit(ctx, snap, false); err != nil {
+			d.Settle(snap)
+			return fmt.Errorf("send the last changes of %s to %w", snap.Service, err)
+		}
+	}
+	err := add()
+	if err == nil { // else it may yet be committed
+		d.Settle(snap)
+	}
+	return err
+}
+
+// Settle says that State has a new snapshot, or that nobody wants it. Until then no full disk takes it from the store.
+func (d *Store) Settle(snap state.Snapshot) {
+	for _, tree := range []string{snap.ID, snap.Facts} {
+		if root, err := snapshotstore.ParseID(tree); err == nil {
+			d.cfg.Objects.Settle(root)
+		}
+	}
+}
+
+// replaceWarm gives up a component's warm copy for a newer one, or for none.
+func (d *Store) replaceWarm(component string, next warmCopy) {
+	if was, ok := d.warm.LoadAndDelete(component); ok {
+		d.Settle(was.(warmCopy).snapshot)
+	}
+	if next.snapshot.ID != "" {
+		d.warm.Store(component, next)
+	}
+}
+
+// fetchTree brings a tree of a snapshot into the store.
+func (d *Store) fetchTree(ctx context.Context, snap state.Snapshot, tree string, opts snapshotstore.FetchOptions) error {
+	if !d.isOnRemote(snap) {
+		return d.cfg.Fetch(ctx, tree, opts)
+	}
+	root, err := snapshotstore.ParseID(tree)
+	if err != nil {
+		return err
+	}
+	return d.blameRemote(snap, d.cfg.Objects.Fetch(ctx, root, d.remotes.Sources(snap), snapshotstore.FetchOptions{Outline: opts.Outline, Patient: true}))
+}
+
+// read calls use with the contents of a snapshot, after Reach. No eviction takes them away meanwhile.
+func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from snapshotstore.Contents, root snapshotstore.ID) error) error {
+	root, err := snapshotstore.ParseID(snap.ID)
+	if err != nil {
+		return err
+	}
+	if d.remotes == nil {
+		return use(d.cfg.Objects, root)
+	}
+	defer d.cfg.Objects.Hold().Release()
+	_, _ = d.cfg.Objects.HasTree(ctx, root) // brings it under the hold; use meets the error too
+	if !d.isOnRemote(snap) {
+		return use(d.cfg.Objects, root)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	from, err := d.cfg.Objects.Streaming(ctx, root, d.remotes.Sources(snap), d.cfg.Keys.All(snap.CustodyKey())...)
+	if err == nil {
+		err = use(from, root)
+	}
+	return d.blameRemote(snap, err)
+}
+
+// Export writes a file or a directory of a snapshot as a tar archive, after Reach; "" is all of it.
+func (d *Store) Export(ctx context.Context, snap state.Snapshot, path string, w io.Writer) error {
+	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+		return from.ExportPart(ctx, root, path, w)
+	})
+}
+
+// compareAsStream checks every chunk of a snapshot against its hash, and writes nothing.
+func (d *Store) compareAsStream(ctx context.Context, snap state.Snapshot) error {
+	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+		return from.ReadThrough(ctx, root, nil)
+	})
+}
+
+// Hold keeps in the store what is fetched from now on, until release.
+func (d *Store) Hold() (release func()) { return d.cfg.Objects.Hold().Release }
+
+// FetchCopy is Fetch for a node that is to be a holder. It does not download from a remote, again and again, what cannot fit.
+func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
+	if snap.Remote != "" && !d.holdsAny(s, snap) {
+		if err := disk.WithinBudget(dataDir, snap.Size); err != nil {
+			return err
+		}
+	}
+	return d.Fetch(ctx, s, snap)
+}

@@ -1,0 +1,240 @@
+package content
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// A disk that fills makes history give way. model/plan/eviction.go decides what may.
+
+const (
+	pressureLook = time.Second
+	writeRoom    = 8 << 20 // more than the store asks for at once
+	// A round walks all trees. On a disk that stays full, it rests roundRest times as long as that took, within these bounds.
+	roundRest           = 20
+	leastRest, mostRest = 5 * time.Second, time.Minute
+	idleRest            = collectEvery // while State does not change
+	// roomPatience is shorter than the time after which a fetch calls its source stalled.
+	roomPatience = 20 * time.Second
+	remoteRest   = time.Minute // after a failed eviction
+	// buildPatience spares the sources and outputs of builds, which no upload names.
+	buildPatience = 30 * time.Minute
+)
+
+type roomRequest struct {
+	bytes int64
+	done  chan struct{}
+}
+
+// MakeRoom has history give way if bytes more do not fit into the disk's budget. It waits only so long; the caller finds out whether they fit.
+func (c *Store) MakeRoom(ctx context.Context, bytes int64) {
+	if c.cfg.Evict == nil || !disk.IsFull(disk.WithinBudget(c.cfg.Dir, bytes)) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, roomPatience)
+	defer cancel()
+	q := roomRequest{bytes, make(chan struct{})}
+	select {
+	case c.wanted <- q:
+	case <-ctx.Done():
+	}
+	select {
+	case <-q.done:
+	case <-ctx.Done():
+	}
+}
+
+// Relieve is MakeRoom for a write that has failed. Many do so at once, so they share one round.
+func (c *Store) Relieve(ctx context.Context) {
+	c.relieving.Lock()
+	defer c.relieving.Unlock()
+	if time.Since(c.relieved) > pressureLook {
+		c.MakeRoom(ctx, writeRoom)
+		c.relieved = time.Now()
+	}
+}
+
+// evictor belongs to one goroutine.
+type evictor struct {
+	*Store
+	ended       time.Time // the last round
+	rest        time.Duration
+	index       uint64 // of State before that round
+	remoteAgain time.Time
+	failed      map[string]time.Time // when the eviction of a snapshot last did, by its ID
+
+	wanted, staged int64 // bytes, in this round
+}
+
+// keepRoom makes room on request, and whenever less than plan.Comfort is free.
+func (c *Store) keepRoom(ctx context.Context) {
+	e, look := &evictor{Store: c, failed: map[string]time.Time{}}, time.NewTicker(pressureLook)
+	defer look.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case q := <-c.wanted:
+			e.round(ctx, q.bytes)
+			close(q.done)
+		case <-look.C:
+			if rested := time.Since(e.ended); rested > idleRest || rested > e.rest && c.cfg.Replica.State().Index != e.index {
+				e.round(ctx, 0)
+			}
+		}
+	}
+}
+
+func (e *evictor) lacksRoom() bool {
+	space, err := disk.SpaceAt(e.cfg.Dir)
+	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < plan.Comfort(space.Size))
+}
+
+func (e *evictor) round(ctx context.Context, wanted int64) {
+	if e.wanted, e.staged = wanted, 0; !e.lacksRoom() || e.cfg.Replica.Leader() == "" {
+		return
+	}
+	began := time.Now()
+	e.index, e.staged = e.cfg.Replica.State().Index, disk.Used(ctx, e.cfg.Stages)
+	for _, step := range []func(context.Context, *state.State) error{e.dropUnused, e.evictSnapshots, e.evictPackages} {
+		if !e.lacksRoom() {
+			break
+		}
+		s, err := e.newestState(ctx)
+		if err != nil {
+			break
+		}
+		if err := step(ctx, s); err != nil && ctx.Err() == nil { // the next may still help
+			e.cfg.Log.Warn("making room", "err", err)
+		}
+	}
+	e.ended, e.rest = time.Now(), min(max(roundRest*time.Since(began), leastRest), mostRest)
+}
+
+// dropUnused removes what can be unpacked or built again, and what failed work has left.
+func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
+	if _, err := e.collectUnpacked(ctx, s, false); err != nil {
+		return err
+	}
+	if _, err := e.reclaim(ctx, nil); err != nil {
+		return err
+	}
+	since, pinned := e.uploads.underWay(e.cfg.Objects.Now()-snapshotstore.Moment(buildPatience/time.Second), time.Now())
+	s, err := e.newestState(ctx) // as in CollectNow
+	if err != nil {
+		return err
+	}
+	_, err = e.collectStored(ctx, s, pinned, since, false)
+	return err
+}
+
+func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
+	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > plan.BackupEvery })
+	snaps := plan.EvictableSnapshots(s, e.cfg.Node)
+	// A damaged snapshot must not keep all others here.
+	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return e.failed[a.ID].Compare(e.failed[b.ID]) })
+	for _, snap := range snaps {
+		if !e.lacksRoom() || time.Now().Before(e.remoteAgain) {
+			break
+		}
+		if !e.hasRoot(snap.ID) {
+			continue
+		}
+		remote, err := e.cfg.Evict(ctx, snap)
+		if remote == "" || api.CodeOf(err) == api.CodeStale {
+			continue
+		}
+		if err != nil {
+			e.failed[snap.ID], e.remoteAgain = time.Now(), time.Now().Add(remoteRest)
+			return fmt.Errorf("evict snapshot %d of %s: %w", snap.Generation, snap.Service, err)
+		}
+		freed, err := e.reclaim(ctx, nil)
+		if err != nil {
+			return err
+		}
+		e.tell(snap.System, snap.Service, freed, "snapshot %d is now kept on remote %s, and can still be restored", snap.Generation, remote)
+	}
+	return nil
+}
+
+func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
+	unpacked, err := e.laidOut() // without its objects, a directory would count as the last copy
+	if err != nil {
+		return err
+	}
+	givenUp := map[string]bool{}
+	for _, old := range plan.OldPackages(s) {
+		if !e.lacksRoom() {
+			break
+		}
+		if givenUp[old.Tree] = !slices.Contains(unpacked, old.Tree); !givenUp[old.Tree] || !e.hasRoot(old.Tree) {
+			continue
+		}
+		freed, err := e.reclaim(ctx, givenUp)
+		if err != nil {
+			return err
+		}
+		if !e.hasRoot(old.Tree) {
+			e.tell(old.System, old.Service, freed, "the package of generation %d is deleted here; to go back that far, deploy that version again", old.Generation)
+		}
+	}
+	return nil
+}
+
+func (e *evictor) tell(system, service string, freed int64, format string, args ...any) {
+	e.cfg.Emit(api.Event{Kind: api.EventEvicted, System: system, Service: service,
+		Message: fmt.Sprintf("the disk is filling: %s (%s freed)", fmt.Sprintf(format, args...), units.Bytes(freed))})
+}
+
+// hasRoot does not count as a use of the tree, as HasTree would.
+func (c *Store) hasRoot(tree string) bool {
+	id, err := snapshotstore.ParseID(tree)
+	if err == nil {
+		_, err = c.cfg.Objects.Info(id)
+	}
+	return err == nil
+}
+
+// reclaim frees at once what this node need not have of snapshots, and those of the given packages that are still old.
+func (c *Store) reclaim(ctx context.Context, givenUp map[string]bool) (freed int64, err error) {
+	return c.cfg.Objects.Reclaim(ctx, func() (snapshotstore.Retained, error) {
+		since, pinned := c.uploads.underWay(c.cfg.Objects.Now(), time.Now())
+		s, err := c.newestState(ctx)
+		if err != nil {
+			return snapshotstore.Retained{}, err
+		}
+		keep := retained(s, c.cfg.Node, givenUp)
+		keep.Trees, keep.Since = append(keep.Trees, parseIDs(pinned)...), since
+		return keep, nil
+	})
+}
+
+func retained(s *state.State, node string, givenUp map[string]bool) snapshotstore.Retained {
+	whole := neededPackages(s)
+	maps.Copy(whole, buildOutputs(s))
+	var outlines, going []string
+	for _, old := range plan.OldPackages(s) {
+		if givenUp[old.Tree] {
+			delete(whole, old.Tree)
+			going = append(going, old.Tree)
+		}
+	}
+	for _, snap := range s.Snapshots.Refs("") {
+		if whole[snap.Facts] = true; snap.Remote == "" || slices.Contains(snap.Holders, node) {
+			whole[snap.ID] = true
+		} else {
+			outlines = append(outlines, snap.ID)
+		}
+	}
+	return snapshotstore.Retained{Trees: parseIDs(slices.Collect(maps.Keys(whole))), Outlines: parseIDs(outlines), GivenUp: parseIDs(going)}
+}

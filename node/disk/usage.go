@@ -1,0 +1,39 @@
+package disk
+
+import (
+	"context"
+	"io/fs"
+	"path/filepath"
+	"syscall"
+)
+
+const blockSize = 512 // of stat(2)
+
+// Used returns the bytes that a directory takes on its file system, as far as it can be read, like du -x.
+func Used(ctx context.Context, dir string) (bytes int64) {
+	var top syscall.Stat_t
+	if syscall.Stat(dir, &top) != nil {
+		return 0
+	}
+	linked := map[uint64]bool{}
+	_ = filepath.WalkDir(dir+"/", func(path string, e fs.DirEntry, err error) error {
+		var st syscall.Stat_t
+		switch {
+		case err != nil || syscall.Lstat(path, &st) != nil: // it has gone meanwhile
+		case st.Dev != top.Dev && e.IsDir():
+			return fs.SkipDir
+		case !linked[st.Ino]:
+			if bytes += st.Blocks * blockSize; st.Nlink > 1 && !e.IsDir() {
+				linked[st.Ino] = true
+			}
+		}
+		return ctx.Err()
+	})
+	return bytes
+}
+
+// Same reports whether two paths exist, and are on one file system.
+func Same(a, b string) bool {
+	var first, second syscall.Stat_t
+	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+}

@@ -1,0 +1,233 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// The leader's end of a Depot.
+
+const (
+	claimPatience = 10 * time.Second // for a new leader, a new remote, or the end of a backup
+	claimLook     = 20 * time.Millisecond
+	// streamedLasts covers the way of a deposited snapshot into State.
+	streamedLasts = plan.BackupEvery
+	maxLent       = 256 // objects of one request
+	// How long a pack that was read back counts as sound, when local data go on the strength of it.
+	evictionTrusts = 7 * plan.BackupEvery
+	lastCopyTrusts = 6 * time.Hour
+)
+
+// withRemote calls f with a remote's worker, until that ends.
+func (m *Manager) withRemote(ctx context.Context, name string, f func(context.Context, *worker, *Reader) error) error {
+	var w *worker
+	if !wait.Retry(ctx, claimPatience, claimLook, func() bool {
+		found, _ := m.workers.Load(name)
+		w, _ = found.(*worker)
+		return w != nil && !w.superseded(m.cfg.Replica.State())
+	}) {
+		return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("no leader works on remote %.80q", name)}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.life, cancel)()
+	r, err := w.open(ctx)
+	if err != nil {
+		return err
+	}
+	return f(ctx, w, r)
+}
+
+// admit returns the newest State if a node may deal with the snapshots of a component.
+func (m *Manager) admit(ctx context.Context, node, component string) (*state.State, error) {
+	s, err := m.cfg.Replica.Read(ctx)
+	if err == nil && !s.Nodes.At(node).Server && !s.Keys.At(component).ReadBy(node) {
+		return nil, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s never had the data of %.80q", s.NodeName(node), component)}
+	}
+	return s, err
+}
+
+// Deposit puts a snapshot of a node on a remote, and returns the bytes that were sent.
+func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (sent int64, _ error) {
+	s, err := m.admit(ctx, node, q.Snapshot.CustodyKey())
+	if err != nil {
+		return 0, err
+	}
+	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
+	switch {
+	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
+		return 0, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %.80q does not take these data", name)}
+	case q.Purpose == forEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !plan.MayEvict(s, node, kept)):
+		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot is needed where it is, or has been dropped"}
+	}
+	err = m.withRemote(ctx, name, func(ctx context.Context, w *worker, r *Reader) (err error) {
+		w.uploading.RLock()
+		sent, err = w.deposit(ctx, r, s, node, q)
+		if unreadable(err) { // reading back has found a damaged pack, which is now replaced
+			sent, err = w.deposit(ctx, r, s, node, q)
+		}
+		if err != nil {
+			w.recalled.forget()
+		} else if q.Purpose != forWarmCopy {
+			m.streamed.Store(&q.Snapshot, time.Now())
+		}
+		w.uploading.RUnlock()
+		if err != nil || q.Purpose != forEviction {
+			return err
+		}
+		if !wait.Retry(ctx, claimPatience, claimLook, w.backingUp.TryLock) { // the node has other ways to make room meanwhile
+			return &api.Error{Code: api.CodeConflict, Message: "a long backup is under way"}
+		}
+		defer w.backingUp.Unlock()
+		_, err = w.propose(ctx, state.EvictSnapshot{Key: kept.Key(), ID: kept.ID, Node: node, Remote: name, Claim: w.claim})
+		return err
+	})
+	return sent, err
+}
+
+func (w *worker) deposit(ctx context.Context, r *Reader, s *state.State, node string, q DepositRequest) (sent int64, _ error) {
+	if r.url.Scheme == remote.Directory { // the next leader must find it
+		if others := w.cfg.NotSharing(ctx, w.remote.Name); len(others) > 0 {
+			return 0, fmt.Errorf("its directory is not seen on %s: mount it on all managers", some(others, shownNames, ", "))
+		}
+	}
+	d, err := depositOf(q.Snapshot)
+	if err != nil {
+		return 0, err
+	}
+	if err := w.cfg.Store.UseStateKeys(r.SnapshotKeys(s, q.Snapshot.CustodyKey())...); err != nil {
+		return 0, err
+	}
+	if err := w.assertOwner(ctx, r); err != nil {
+		return 0, err
+	}
+	if err := w.publishKeys(thrifty(ctx, r), r, s); err != nil {
+		return 0, err
+	}
+	const progressOfDeposits = "/deposit" // beside that of a backup
+	defer w.uploads.Delete(w.remote.Name + progressOfDeposits)
+	// With a real listing, because this may become the only copy.
+	u, err := r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Partial: q.Purpose == forWarmCopy, Progress: func(p repository.Progress) {
+		w.uploads.Store(w.remote.Name+progressOfDeposits, api.BackupProgress{Remote: w.remote.Name, Done: p.Done, Total: p.Total, Uploaded: p.Uploaded})
+	}})
+	if err != nil {
+		return 0, err
+	}
+	defer u.Close()
+	for _, root := range d.Roots {
+		if err := u.Add(ctx, d.Scope, root, w.cfg.Sources(append([]string{node}, q.Snapshot.Holders...))); err != nil {
+			return 0, err
+		}
+	}
+	var readBack time.Duration
+	if q.Purpose == forEviction {
+		readBack = evictionTrusts
+	} else if plan.OutlivesItsFiles(s, node, q.Snapshot.CustodyKey()) {
+		readBack = lastCopyTrusts
+	}
+	if err := u.Deposit(thrifty(ctx, r), readBack); err != nil {
+		return 0, err
+	}
+	return u.Progress().Uploaded, w.fence(ctx, r)
+}
+
+func depositOf(snap state.Snapshot) (repository.Deposit, error) {
+	roots, err := parseRoots(snap.ID, snap.Facts)
+	return repository.Deposit{Name: snap.Key(), Scope: ScopeOf(snap.CustodyKey()), Roots: roots}, err
+}
+
+// deposits returns what the remote must keep beside its backups.
+func (w *worker) deposits(ctx context.Context) (all []repository.Deposit, _ error) {
+	s, err := w.cfg.Replica.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	snaps := s.OnRemote(w.remote.Name)
+	for key, at := range w.streamed.Range {
+		snap := key.(*state.Snapshot)
+		if recorded, _ := s.SnapshotByID(snap.CustodyKey(), snap.ID); recorded.Remote == snap.Remote || time.Since(at.(time.Time)) > streamedLasts {
+			w.streamed.Delete(key)
+		} else if snap.Remote == w.remote.Name {
+			snaps = append(snaps, *snap)
+		}
+	}
+	for _, snap := range snaps {
+		if d, err := depositOf(snap); err == nil { // what is no id names nothing
+			all = append(all, d)
+		}
+	}
+	return all, nil
+}
+
+// writeOff gives up the snapshots with these keys, which are damaged on the remote.
+func (w *worker) writeOff(ctx context.Context, keys []string) error {
+	for some := range slices.Chunk(keys, copiesPerEntry) {
+		if _, err := w.propose(ctx, state.WriteOffSnapshots{Remote: w.remote.Name, Keys: some}); err != nil {
+			return err
+		}
+		w.emit(api.EventBackup, "it no longer counts as the holder of %s", count(len(some), "damaged snapshot"))
+	}
+	return nil
+}
+
+// Lend returns the frames of objects on a remote. If some are damaged, it calls all missing, which tells damage from an outage.
+func (m *Manager) Lend(ctx context.Context, node string, q ObjectsRequest) ([]byte, error) {
+	if _, err := m.admit(ctx, node, q.Component); err != nil {
+		return nil, err
+	}
+	if len(q.IDs) > maxLent {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d objects at once", maxLent)}
+	}
+	return m.lend(ctx, q)
+}
+
+// otherRemote is a remote that holds a snapshot, as a source for the backups on another.
+type otherRemote struct {
+	*Manager
+	request ObjectsRequest
+}
+
+func (o otherRemote) String() string { return plan.RemoteLabel(o.request.Remote) }
+
+func (o otherRemote) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
+	o.request.IDs = ids
+	frames, err := o.lend(ctx, o.request)
+	return io.NopCloser(bytes.NewReader(frames)), err
+}
+
+func (m *Manager) lend(ctx context.Context, q ObjectsRequest) ([]byte, error) {
+	var out bytes.Buffer
+	err := m.withRemote(ctx, q.Remote, func(ctx context.Context, _ *worker, r *Reader) error {
+		frames, err := r.Source(ScopeOf(q.Component)).Objects(ctx, q.IDs)
+		if err != nil {
+			return err
+		}
+		defer frames.Close()
+		_, err = io.Copy(&out, frames)
+		return err
+	})
+	if unreadable(err) && !remoteFails(err) {
+		m.cfg.Log.Warn("reading a snapshot from a remote", "remote", q.Remote, "of", q.Component, "err", err)
+		out.Reset()
+		err = snapshotstore.WriteFrames(&out, func(yield func(snapshotstore.Frame, error) bool) {
+			for _, id := range q.IDs {
+				if !yield(snapshotstore.Frame{ID: id}, nil) {
+					return
+				}
+			}
+		})
+	}
+	return out.Bytes(), err
+}

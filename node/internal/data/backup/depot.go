@@ -1,0 +1,133 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// The calls of a Depot to the leader, which alone has a remote's claim. Workers get no login.
+var (
+	CallDeposit = rpc.Call[DepositRequest, int64]{Pattern: "POST /deposit", From: rpc.Concerned, Idempotent: true}
+	CallObjects = rpc.Call[ObjectsRequest, rpc.Stream]{Pattern: "POST /deposited-objects", From: rpc.Concerned, Idempotent: true, Bulk: true, CBOR: true}
+)
+
+// DepositRequest has the leader fetch from the caller what Snapshot.Remote lacks of a snapshot.
+type DepositRequest struct {
+	Snapshot state.Snapshot
+	Purpose  purpose
+}
+
+type purpose string
+
+const (
+	forWarmCopy purpose = "warm"     // the files may change meanwhile, so chunks may be missing
+	forSnapshot purpose = "snapshot" // the caller adds it to the catalogue
+	forEviction purpose = "eviction" // it is in the catalogue, and the leader changes its holder
+)
+
+// ObjectsRequest asks for objects of a component's snapshots.
+type ObjectsRequest struct {
+	Remote, Component string
+	IDs               []snapshotstore.ID
+}
+
+// Depot lets a node keep snapshots on remotes in place of its own disk.
+type Depot struct {
+	Manager *Manager // of this node
+	Cluster rpc.Cluster
+	Dir     string // the data directory
+}
+
+// RemoteFor returns the remote for a component's snapshots; "" if there is none. A directory on the same disk would gain nothing.
+func (d Depot) RemoteFor(component string) string {
+	for _, r := range plan.HoldingRemotes(d.Manager.cfg.Replica.State(), component) {
+		if url, err := remote.ParseURL(r.URL); err == nil && (url.Scheme != remote.Directory || !disk.Same(url.Path, d.Dir)) {
+			return r.Name
+		}
+	}
+	return ""
+}
+
+// Holding returns the remote that holds a snapshot by now; "" if none does.
+func (d Depot) Holding(snap state.Snapshot) string {
+	for _, now := range d.Manager.cfg.Replica.State().ComponentSnapshots(snap.CustodyKey()) {
+		if now.ID == snap.ID && now.Remote != "" {
+			return now.Remote
+		}
+	}
+	return snap.Remote
+}
+
+// Deposit returns once snap.Remote has a new snapshot; of a warm copy, what has not changed meanwhile.
+func (d Depot) Deposit(ctx context.Context, snap state.Snapshot, warm bool) (sent int64, err error) {
+	if warm {
+		return d.ask(ctx, DepositRequest{snap, forWarmCopy})
+	}
+	return d.ask(ctx, DepositRequest{snap, forSnapshot})
+}
+
+// Evict makes a remote the holder of a snapshot in place of this node, and returns its name; "" if there is none.
+func (d Depot) Evict(ctx context.Context, snap state.Snapshot) (string, error) {
+	if snap.Remote = d.RemoteFor(snap.CustodyKey()); snap.Remote == "" {
+		return "", nil
+	}
+	_, err := d.ask(ctx, DepositRequest{snap, forEviction})
+	return snap.Remote, err
+}
+
+func (d Depot) ask(ctx context.Context, q DepositRequest) (int64, error) {
+	sent, err := CallDeposit.OnLeader(ctx, d.Cluster, q, func(ctx context.Context, q DepositRequest) (int64, error) {
+		return d.Manager.Deposit(ctx, d.Cluster.Self, q)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("remote %s: %w", q.Snapshot.Remote, err)
+	}
+	return sent, nil
+}
+
+// Sources returns the nodes that hold a snapshot, and last its remote.
+func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
+	if len(snap.Holders) > 0 {
+		all = d.Manager.cfg.Sources(snap.Holders)
+	}
+	return append(all, deposited{d, ObjectsRequest{Remote: d.Holding(snap), Component: snap.CustodyKey()}})
+}
+
+// deposited is a remote as a source of objects.
+type deposited struct {
+	Depot
+	request ObjectsRequest
+}
+
+func (d deposited) String() string { return plan.RemoteLabel(d.request.Remote) }
+
+func (d deposited) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
+	d.request.IDs = ids
+	if _, err := d.Cluster.Raft.Read(ctx); err != nil { // waits for an election
+		return nil, err
+	}
+	var frames []byte
+	err := d.Cluster.Raft.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
+		if leader == d.Cluster.Self {
+			frames, err = d.Manager.Lend(ctx, leader, d.request)
+			return err
+		}
+		answer, err := CallObjects.Open(ctx, d.Cluster.Peers, leader, d.request)
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		frames, err = io.ReadAll(answer.Body)
+		return err
+	})
+	return io.NopCloser(bytes.NewReader(frames)), err
+}

@@ -1,0 +1,57 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// leavesOn returns the name of the remote on which a snapshot stays, because this disk has no room for so many more bytes in
+// both the store and the services' files. It returns "" if the snapshot is to be downloaded.
+func (r *Recoverer) leavesOn(src *source, snap state.Snapshot, bytes int64) string {
+	s := r.cfg.Replica.State()
+	space, err := disk.SpaceAt(filepath.Dir(r.cfg.Scratch))
+	if err != nil || s.Version < state.EvictionVersion || !snap.Encrypted || 2*bytes <= space.Free-plan.Comfort(space.Size) {
+		return ""
+	}
+	return src.reader.NameIn(s)
+}
+
+// stream calls use with the contents of a snapshot, of which only the outline enters a store.
+func (s *source) stream(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, use func(snapshotstore.Contents, snapshotstore.ID) error) error {
+	root, err := snapshotstore.ParseID(snap.ID)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	component := snap.CustodyKey()
+	from, err := store.Streaming(ctx, root, []snapshotstore.Source{s.reader.Source(backup.ScopeOf(component))}, s.reader.SnapshotKeys(s.state, component)...)
+	if err == nil {
+		err = use(from, root)
+	}
+	if err != nil {
+		return fmt.Errorf("snapshot %d of %s in backup %s: %w", snap.Generation, snap.Service, s.backup.ID, err)
+	}
+	return nil
+}
+
+// obtain downloads a snapshot for a recovery. One without room is only read through, so that damage shows before its system exists.
+func (t *site) obtain(ctx context.Context, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (state.Snapshot, error) {
+	var all int64
+	for _, other := range t.src.backup.Snapshots {
+		all += other.Size
+	}
+	if snap.Remote = t.leavesOn(t.src, snap, all); snap.Remote == "" {
+		return t.download(ctx, t.src, snap, key, progress)
+	}
+	return snap, t.src.stream(ctx, t.cfg.Store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
+		return from.ReadThrough(ctx, root, func(done int64) { progress(done, snap.Size) })
+	})
+}

@@ -1,0 +1,66 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+// diskPatience covers a look at every file of a node.
+const diskPatience = 5 * time.Minute
+
+func (n *Server) getDisks(r *http.Request) (any, error) {
+	s := n.known.State()
+	nodes := presentNodes(s)
+	if r.URL.Query().Get("node") != "" {
+		id, err := n.nodeParam(r)
+		if err != nil {
+			return nil, err
+		}
+		nodes = []string{id}
+	}
+	disks, missing := callDisk.OnEach(r.Context(), n.present, nodes, struct{}{}, n.ownDisk).Split()
+	all := []api.NodeDisk{}
+	for _, id := range nodes {
+		d := disks[id]
+		d.Node, d.Error, d.Services = s.NodeName(id), missing[id], append([]api.ServiceDisk{}, d.Services...)
+		all = append(all, d)
+	}
+	slices.SortFunc(all, func(a, b api.NodeDisk) int { return cmp.Compare(a.Node, b.Node) })
+	return all, nil
+}
+
+func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) {
+	space, err := disk.SpaceAt(n.cfg.Dir)
+	if err != nil {
+		return api.NodeDisk{}, err
+	}
+	used := func(names ...string) (bytes int64) {
+		for _, name := range names {
+			if dir := filepath.Join(n.cfg.Dir, name); disk.Same(dir, n.cfg.Dir) {
+				bytes += disk.Used(ctx, dir)
+			}
+		}
+		return bytes
+	}
+	d := api.NodeDisk{Dir: n.cfg.Dir, Size: space.Size, Free: space.Free, Reserve: space.Free - space.Budget(),
+		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft"), Temporary: used("stage", "build", "run")}
+	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // the pattern is valid
+	for _, dir := range states {
+		if of := (api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)}); of.Bytes > 0 {
+			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
+		}
+	}
+	slices.SortStableFunc(d.Services, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	d.Other = max(d.Size-d.Free-d.Data-d.Store-d.Unpacked-d.Logs-d.Temporary, 0)
+	return d, ctx.Err()
+}
