@@ -16,7 +16,7 @@ import (
 )
 
 func newSnapshotExportCommand(c *console) *cobra.Command {
-	var system, output string
+	var system, output, part string
 	cmd := &cobra.Command{
 		Use:   "export SERVICE[@GENERATION]",
 		Short: "Write a snapshot to a tar archive",
@@ -36,16 +36,21 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 				return err
 			}
 			if output == "" {
-				return client.ExportSnapshot(cmd.Context(), system, service, generation, c.out)
+				return client.ExportSnapshotPart(cmd.Context(), system, service, generation, part, c.out)
 			}
 			return writeOutput(output, 0o600, func(w *os.File) error {
-				return client.ExportSnapshot(cmd.Context(), system, service, generation, w)
+				return client.ExportSnapshotPart(cmd.Context(), system, service, generation, part, w)
 			})
 		},
 	}
 	systemFlag(cmd, &system)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "`FILE` to write (default: standard output)")
+	partFlag(cmd, &part)
 	return cmd
+}
+
+func partFlag(cmd *cobra.Command, part *string) {
+	cmd.Flags().StringVar(part, "path", "", "only the file or directory at this `PATH` of the service's data")
 }
 
 func newSnapshotImportCommand(c *console) *cobra.Command {

@@ -153,6 +153,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	if err != nil {
 		return err
 	}
+	fmt.Fprint(c.out, renderRemoteTraffic(remotes, c.paint(), c.wrapWidth()))
 	if !slices.ContainsFunc(remotes, func(r api.Remote) bool { return !r.ReadOnly }) {
 		c.warn("nothing is backed up, because there is no writable remote: see isonomia backup remote --help")
 	}
@@ -163,6 +164,22 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	})
 	fmt.Fprint(c.out, c.inContext(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
+}
+
+func renderRemoteTraffic(remotes []api.Remote, p painter, width int) string {
+	if !slices.ContainsFunc(remotes, func(r api.Remote) bool { return r.Traffic.Month != "" }) {
+		return ""
+	}
+	var t table
+	t.head(p, "REMOTE", "MONTH", "REQUESTS", "SENT", "RECEIVED")
+	for _, r := range remotes {
+		for _, of := range []api.RemoteTraffic{r.TrafficBefore, r.Traffic} {
+			if of.Month != "" {
+				t.row(plain(r.Name), plain(of.Month), plain(number(uint64(of.Requests))), plain(byteSize(of.Sent)), plain(byteSize(of.Received)))
+			}
+		}
+	}
+	return "\n" + t.render(width)
 }
 
 func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width int) string {

@@ -24,7 +24,7 @@ import (
 func newBackupFetchCommand(c *console) *cobra.Command {
 	var from backupSource
 	var key recoveryKey
-	var system, archive string
+	var system, archive, part string
 	cmd := &cobra.Command{
 		Use:   "fetch [SERVICE[@GENERATION] [DIRECTORY]]",
 		Short: "Get a service's data from a remote, without a cluster",
@@ -53,13 +53,14 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 			if len(args) == 0 {
 				return c.showContents(backup.Contents(), system)
 			}
-			return c.fetchService(cmd.Context(), backup, system, args, archive)
+			return c.fetchService(cmd.Context(), backup, system, args, archive, part)
 		},
 	}
 	from.register(cmd.Flags())
 	cmd.Flags().StringVar(&key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the backups")
 	cmd.Flags().StringVar(&system, "system", "", "`NAME` of the system, if several have that service")
 	cmd.Flags().StringVarP(&archive, "output", "o", "", "write a tar archive to this `FILE`")
+	partFlag(cmd, &part)
 	return cmd
 }
 
@@ -81,7 +82,7 @@ func (c *console) showContents(all api.BackupContents, system string) error {
 	return err
 }
 
-func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive string) error {
+func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive, part string) error {
 	service, generation, err := parseGeneration(args[0])
 	if err != nil {
 		return err
@@ -104,7 +105,7 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	}
 	meter, what := c.downloads(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
 	export := func(w io.Writer) error {
-		return backup.Export(ctx, snap, scratch, w, func(done, total int64) { meter.set(what, done, total) })
+		return backup.ExportPart(ctx, snap, part, scratch, w, func(done, total int64) { meter.set(what, done, total) })
 	}
 	if archive != "" {
 		err = writeOutput(path, 0o600, func(f *os.File) error { return export(f) })
@@ -117,6 +118,9 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	}
 	if c.json {
 		return c.printJSON(map[string]any{"path": path, "backup": backup.Contents().Backup, "snapshot": snap})
+	}
+	if part != "" {
+		what = part + " from " + what
 	}
 	c.sayf("%s has %s (%s, %s), of %s.", path, oneLine(what), byteSize(snap.Size), snap.Verdict, snap.At.UTC().Format(time.RFC3339))
 	return nil

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,22 +48,39 @@ func newClusterSetCommand(c *console) *cobra.Command {
 		Short: "Change a setting of the cluster",
 		Long: "Change a setting on all nodes.\n\n" +
 			"timing says how soon a silent leader is replaced and a silent node is marked down. With auto, the default, the timeouts\n" +
-			"follow the measured round trips. lan keeps them short. wan assumes round trips of at least 400 ms.",
-		Example:           "  isonomia cluster set timing=wan\n  isonomia cluster set timing=auto",
+			"follow the measured round trips. lan keeps them short. wan assumes round trips of at least 400 ms.\n\n" +
+			"generations is how many deployments of each system the history keeps for a rollback, from 2 to 50. Older ones are dropped\n" +
+			"at once, and isonomia gc then frees their packages.",
+		Example:           "  isonomia cluster set timing=wan\n  isonomia cluster set generations=10",
 		Args:              exactlyOne,
-		ValidArgsFunction: cobra.FixedCompletions([]string{"timing=auto", "timing=lan", "timing=wan"}, cobra.ShellCompDirectiveNoFileComp),
+		ValidArgsFunction: cobra.FixedCompletions([]string{"timing=auto", "timing=lan", "timing=wan", "generations="}, cobra.ShellCompDirectiveNoFileComp),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			timing, ok := strings.CutPrefix(args[0], "timing=")
-			if !ok {
-				return usagef("Write timing=auto, timing=lan or timing=wan.", "%q is not NAME=VALUE with the name of a setting", args[0])
+			to, err := parseSetting(args[0])
+			if err != nil {
+				return err
 			}
-			cluster, err := client.Configure(cmd.Context(), api.Settings{Timing: timing})
+			cluster, err := client.Configure(cmd.Context(), to)
 			if err != nil {
 				return err
 			}
 			return printCluster(c, cluster)
 		}),
 	}
+}
+
+func parseSetting(text string) (api.Settings, error) {
+	if timing, ok := strings.CutPrefix(text, "timing="); ok {
+		return api.Settings{Timing: timing}, nil
+	}
+	value, ok := strings.CutPrefix(text, "generations=")
+	if !ok {
+		return api.Settings{}, usagef("Write timing=auto, timing=lan or timing=wan, or generations=NUMBER.", "%q is not NAME=VALUE with the name of a setting", text)
+	}
+	generations, err := strconv.Atoi(value)
+	if err != nil || generations <= 0 {
+		return api.Settings{}, usagef("For example generations=10.", "%q is not a number of generations", value)
+	}
+	return api.Settings{Generations: generations}, nil
 }
 
 func printCluster(c *console, cluster api.Cluster) error {
@@ -80,6 +98,9 @@ func printCluster(c *console, cluster api.Cluster) error {
 	row("leader", cmp.Or(cluster.Leader, "none"))
 	row("voters", strings.Join(cluster.Voters, ", "))
 	row("timing", cluster.Settings.Timing)
+	if kept := cluster.Settings.Generations; kept > 0 {
+		row("generations", strconv.Itoa(kept))
+	}
 	fmt.Fprintf(&b, "\nOn %s:\n", oneLine(cluster.Node))
 	t := cluster.Timing
 	span("round trip", t.RoundTrip, time.Millisecond, " to the farthest voter")

@@ -251,7 +251,7 @@ func renderRemotes(list []api.Remote, now time.Time, p painter, width int) strin
 }
 
 func newRemoteRemoveCommand(c *console) *cobra.Command {
-	var yes bool
+	var yes, dropSnapshots bool
 	cmd := &cobra.Command{
 		Use:               "remove NAME",
 		Short:             "Stop using a remote",
@@ -268,13 +268,18 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
-			gone, err := client.RemoveRemote(cmd.Context(), args[0])
+			remove := client.RemoveRemote
+			if dropSnapshots {
+				remove = client.RemoveRemoteWithSnapshots
+			}
+			gone, err := remove(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 			return sayRemote(c, api.RemoteChanged{Remote: gone, Warnings: []string{}}, "is removed. Its backups stay in "+oneLine(gone.URL))
 		}),
 	}
+	cmd.Flags().BoolVar(&dropSnapshots, "drop-snapshots", false, "give up the snapshots that only this remote has")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	return cmd
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func newSnapshotResolveCommand(c *console) *cobra.Command {
-	var system string
+	var system, part string
 	cmd := &cobra.Command{
 		Use:   "resolve SERVICE[@GENERATION] [DIRECTORY]",
 		Short: "Unpack a snapshot into a new directory, and print its path",
@@ -41,7 +41,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 				return err
 			}
 			err = unpackExport(dir, func(w io.Writer) error {
-				return client.ExportSnapshot(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, w)
+				return client.ExportSnapshotPart(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, part, w)
 			})
 			if err != nil {
 				return err
@@ -54,6 +54,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &system)
+	partFlag(cmd, &part)
 	return cmd
 }
 

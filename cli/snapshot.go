@@ -68,7 +68,7 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 			s.Service += "/" + s.Container
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(strings.Join(s.Holders, ",")), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+s.Why))
+			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+s.Why))
 	}
 	return t.render(width) + coverageNotes(list, now.Location()) + verificationNotes(list)
 }
@@ -357,4 +357,11 @@ func parseGeneration(arg string) (service string, generation uint64, err error) 
 		return "", 0, &api.Error{Code: api.CodeUsage, Message: "which service?", Hint: "Write SERVICE or SERVICE@NUMBER."}
 	}
 	return service, generation, nil
+}
+
+func holdersOf(s api.Snapshot) string {
+	if s.Remote != "" {
+		s.Holders = append(slices.Clone(s.Holders), "remote "+s.Remote)
+	}
+	return strings.Join(s.Holders, ",")
 }

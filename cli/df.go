@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// shownServices is how many of a node's services df lists, unless it is asked about one node.
+const shownServices = 5
+
+func newDFCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:   "df [NODE]",
+		Short: "Show what takes the room on the disks",
+		Long: "Measure the disk of each node's data directory. DATA are the services' own, STORE has snapshots, packages and images, and\n" +
+			"TEMP dumps, builds and test restores. OTHER is the rest of the machine. Snapshots leave RESERVE free for the services.\n" +
+			"This looks at every file, and may take a while.",
+		Example:           "  isonomia df\n  isonomia df n2 --json",
+		Args:              between(0, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			disks, err := client.Disks(cmd.Context(), strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			if c.json {
+				return printList(c, disks)
+			}
+			return c.showDisks(disks)
+		}),
+	}
+}
+
+func (c *console) showDisks(disks []api.NodeDisk) error {
+	var nodes, services table
+	nodes.head(c.paint(), "NODE", "SIZE", "FREE", "RESERVE", "DATA", "STORE", "UNPACKED", "LOGS", "TEMP", "OTHER")
+	services.head(c.paint(), "NODE", "SYSTEM", "SERVICE", "DATA")
+	hasServices := false
+	for _, d := range disks {
+		if d.Error != "" {
+			c.warn(d.Node + " is left out: " + d.Error)
+			continue
+		}
+		row := []cell{plain(d.Node)}
+		for _, bytes := range []int64{d.Size, d.Free, d.Reserve, d.Data, d.Store, d.Unpacked, d.Logs, d.Temporary, d.Other} {
+			row = append(row, plain(byteSize(bytes)))
+		}
+		nodes.row(row...)
+		if len(disks) > 1 {
+			d.Services = d.Services[:min(len(d.Services), shownServices)]
+		}
+		for _, s := range d.Services {
+			hasServices = true
+			services.row(plain(d.Node), plain(s.System), plain(s.Service), plain(byteSize(s.Bytes)))
+		}
+	}
+	text := nodes.render(c.wrapWidth())
+	if hasServices {
+		text += "\n" + services.render(c.wrapWidth())
+	}
+	_, err := fmt.Fprint(c.out, text)
+	return err
+}
