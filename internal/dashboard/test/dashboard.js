@@ -196,6 +196,9 @@ await step("history leads from a failure to its last output", async () => {
 await step("a node is drained, and all actions are audited", async () => {
   const { node } = (await status()).instances.find(({ service }) => service === "notes");
   await visit(`/nodes/${node}`);
+  await button("Show what takes the room").click();
+  await see(/Data of .*notes/, "tr");
+  await inspect();
   await button("Drain").click();
   await confirm("Drain", `notes from ${node} to`, "is being drained");
   await see("Nothing runs here");

@@ -10,6 +10,7 @@ import { forecast, useWhatIf } from "../components/whatif.js";
 import { duration, label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
+import { DiskSection } from "./disk.js";
 import { Instances } from "./instances.js";
 import { replicaSection } from "./replicas.js";
 
@@ -75,6 +76,7 @@ export function NodePage({ overview, node }) {
         ),
       replicaSection({ replicas, namedBy: "Service" }),
       status === "alive" && h(IfItFails, { node, instances }),
+      h(DiskSection, { node }),
       section("Machine", details(member)),
     ];
   });

@@ -41,7 +41,7 @@ export function Snapshots({ system, service }) {
         ],
         ["Taken", ({ at }) => time(at)],
         ["Size", ({ size }) => bytes(size), "number"],
-        ["Copies on", ({ holders }) => holders.join(", ")],
+        ["Copies on", ({ holders, remote }) => holders.concat(remote ? [`remote ${remote}`] : []).join(", ")],
         ["Test restore", ({ verification }) => (verification ? status(verification.verdict) : muted("Not tried"))],
         ["Note", ({ why, verification }) => muted(verification?.reason ?? why), "wide"],
         ["Restore", offer, "action"],
