@@ -137,7 +137,7 @@ func TestDrillsSurviveKillsAndDamage_Long(t *testing.T) {
 
 	await("more data", `head -c 36M /dev/urandom > $0/state/default/notes/live/data`)
 	deployed(t, cli(t, n, "backup", "run"))
-	awaitOutput(t, n, "could not be tried: on n1: no room", "status", "--json")
+	awaitOutput(t, n, "no room for a second copy", "events")
 }
 
 // The servers are not the databases' own services, so scratch servers stand in for them.
