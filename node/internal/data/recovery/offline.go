@@ -65,7 +65,7 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 }
 
 // Export writes a snapshot as a tar archive, once all of it has arrived in the directory scratch. progress may be nil.
-func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) error {
+func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
 	return o.ExportPart(ctx, of, "", scratch, w, progress)
 }
 
