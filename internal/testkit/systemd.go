@@ -26,6 +26,8 @@ FailureAction=exit-force
 Type=oneshot
 Environment=INSIDE=1 "TMPDIR=$TMPDIR" "PATH=$PATH"
 ExecStart=/bin/sh $1/command
+# What is left in this namespace goes at once: systemd would wait 90 s for it.
+ExecStopPost=-/bin/sh -c 'kill -9 -1 2>/dev/null'
 StandardOutput=file:$1/said
 StandardError=inherit
 TimeoutStartSec=120
