@@ -191,7 +191,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	e.checkQuorum()
 	e.checkReceivers()
 	e.checkRecoveryKey()
-	e.checkAPITokens()
+	e.checkTokens()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)
 	}

@@ -1,16 +1,27 @@
 package health
 
-import "time"
+import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
 
 // briefToken is the longest life of a token that was made to end.
 const briefToken = 7 * day
 
-// checkAPITokens tells of those that will end soon. A pipeline or a monitor would fail then, perhaps unseen.
-func (e *examination) checkAPITokens() {
+// checkTokens tells of those that will end soon. A pipeline, a monitor or a new machine would fail then, perhaps unseen.
+func (e *examination) checkTokens() {
+	announce := func(what, name string, created, expires time.Time, remedy, hint string) {
+		if expires.Sub(created) > briefToken && expires.After(e.seen.Now) && nearExpiry(created, expires, e.seen.Now) {
+			e.add(Problem{Code: TokenExpiring, Subject: name, Hint: hint, Message: what + " " + name + " ends at " + expires.UTC().Format(time.RFC3339) + ": " + remedy})
+		}
+	}
 	for _, t := range e.s.APITokens.All() {
-		if t.Expires.Sub(t.Created) > briefToken && t.Expires.After(e.seen.Now) && nearExpiry(t.Created, t.Expires, e.seen.Now) {
-			e.add(Problem{Code: TokenExpiring, Subject: t.Name, Hint: "isonomia api-token list",
-				Message: "the API token " + t.Name + " ends at " + t.Expires.UTC().Format(time.RFC3339) + ": give its users a new one, and revoke it"})
+		announce("the API token", t.Name, t.Created, t.Expires, "give its users a new one, and revoke it", "isonomia api-token list")
+	}
+	for _, t := range e.s.Tokens.All() {
+		if t.UsesLeft > 0 && !state.IsPersonRole(t.Role) { // a person sees the refusal
+			announce("the join token", t.ID, t.Created, t.Expires, "give a new one to what adds machines, and revoke it", "isonomia token list")
 		}
 	}
 }
