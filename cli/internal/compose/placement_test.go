@@ -1,0 +1,88 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// site is a cluster without machines. n1 and n2 are in zone a; n3 is in zone b, and is an ARM machine.
+type site struct {
+	*modeltest.Cluster
+	t *testing.T
+}
+
+func newSite(t *testing.T) site {
+	c := site{modeltest.NewCluster(t, 3), t}
+	c.Upgrade()
+	for _, n := range []string{"n1", "n2", "n3"} {
+		c.announce(n, map[string]string{state.AttrRuntime: "runc", state.AttrNetwork: "yes", state.AttrOS: "linux", state.AttrArch: "amd64", state.AttrZone: "a", state.AttrCores: n[1:]})
+	}
+	c.announce("n3", map[string]string{state.AttrArch: "arm64", state.AttrZone: "b"})
+	return c
+}
+
+func (c site) announce(node string, more map[string]string) {
+	n, _ := c.S.NodeByName(node)
+	all := maps.Clone(n.Attributes)
+	maps.Copy(all, more)
+	c.Must(state.UpdateNode{ID: n.ID, Attributes: all, Host: n.Host, StateMax: n.StateMax})
+}
+
+// deploy commits a Compose file as a system. Its instances are planned.
+func (c site) deploy(system, yaml string) (plan.Plan, error) {
+	m := load(c.t, yaml, nil).Translate(nil)
+	if m.Diagnostics.HasErrors() {
+		return plan.Plan{}, m.Diagnostics
+	}
+	packages := map[string]string{}
+	for _, s := range m.Config.Services {
+		for _, p := range s.Packages {
+			packages[config.PackageKey(s.Name, p.System)] = strings.Repeat("a", 64)
+		}
+	}
+	manifest, diags := plan.Compose{State: c.S, System: system, Model: m.Config, Packages: packages}.Deployment()
+	if diags.HasErrors() {
+		return plan.Plan{}, diags
+	}
+	p := plan.Diff(c.S, system, manifest)
+	c.Must(p.Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: m.Source, Packages: packages, At: modeltest.Epoch})...)
+	return p, nil
+}
+
+func TestKeysPlace(t *testing.T) {
+	t.Parallel()
+	const everywhere = "deploy: {mode: global, placement: {constraints: [%s]}}"
+	for keys, want := range map[string]string{
+		"x-isonomia: {placement: {nodes: [n2]}}":                                                                                    "web@n2",
+		"x-isonomia: {placement: {nodes: n3}}":                                                                                      "web@n3",
+		"x-isonomia: {placement: {nodes: [n1, n3], instances: 2}}":                                                                  "web@n1 web@n3",
+		"x-isonomia: {placement: {nodes: [n9]}}":                                                                                    "refused",
+		"x-isonomia: {placement: {constraints: [zone == a, cores >= 2]}}":                                                           "web@n2",
+		"x-isonomia: {placement: {nodes: [n1, n2], instances: 2, spread: zone}}":                                                    "refused",
+		"x-isonomia: {placement: {nodes: [n2, n3], instances: 2, spread: zone}}":                                                    "web@n2 web@n3",
+		"x-isonomia: {placement: {nodes: n1, apart_from: My_DB}}\n  My_DB: {image: db, x-isonomia: {placement: {nodes: n1}}}":       "refused",
+		"x-isonomia: {placement: {nodes: [n1, n2], apart_from: My_DB}}\n  My_DB: {image: db, x-isonomia: {placement: {nodes: n1}}}": "my-db@n1 web@n2",
+		"platform: linux/arm64/v8":                                                                                                  "web@n3",
+		"deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}":                                                              "web@n1 web@n2 web@n3",
+		"deploy: {replicas: 2, placement: {constraints: [node.hostname==n2]}}":                                                      "web@n2 web@n2",
+		"deploy: {resources: {limits: {cpus: '3'}, reservations: {cpus: '2.5'}}}":                                                   "web@n3",
+		fmt.Sprintf(everywhere, "node.hostname != n2"):                                                                              "web@n1 web@n3",
+		fmt.Sprintf(everywhere, "node.labels.zone == a, node.platform.os == linux"):                                                 "web@n1 web@n2",
+		fmt.Sprintf(everywhere, "node.labels.gpu != true, engine.labels.zone != a"):                                                 "web@n3",
+		fmt.Sprintf(everywhere, "node.platform.arch == aarch64"):                                                                    "web@n3",
+	} {
+		c := newSite(t)
+		_, err := c.deploy("default", web+"    "+keys)
+		if got := cmp.Or(c.Where(), "refused"); got != want {
+			t.Errorf("%s: %s, want %s: %v", keys, got, want, err)
+		}
+	}
+}
