@@ -85,7 +85,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 			}
 		}
 	}
-	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips}, source.AddInventories(ctx, load.Inventories, m.Source)
+	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips, KeepImages: m.KeepImages}, source.AddInventories(ctx, load.Inventories, m.Source)
 }
 
 // translate makes the project's model, and shows the warnings that are new. Under --json it returns them instead.

@@ -190,3 +190,27 @@ func BenchmarkOneLayerChanged(b *testing.B) {
 	b.ReportMetric((used()-before)/float64(b.N), "kB-stored/op")
 	b.ReportMetric(float64(a.pulls.Load()), "pulls-of-base")
 }
+
+func TestPullPolicies_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc")
+	Require(t)
+	t.Parallel()
+	a := newLayeredApp(t, map[string][]byte{})
+	a.name += ":stable"
+	dir, cache, text := t.TempDir(), t.TempDir(), "name: default\nservices:\n"
+	for _, policy := range []string{"always", "missing", "daily"} {
+		text += fmt.Sprintf("  %s: {image: %q, pull_policy: %[1]s, stop_signal: SIGKILL, healthcheck: {test: [CMD, /bin/stat, /]}}\n", policy, a.name)
+	}
+	a.check(os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(text), 0o644))
+	run := func(cache string, args ...string) Result {
+		return a.node.machine.run(t.Context(), []space{spaceNet, spaceUTS}, a.node.program, append(args, dir), []string{"ISONOMIA_NODE=" + a.node.Socket(), "XDG_CACHE_HOME=" + cache})
+	}
+	a.push("1")
+	deployed(t, run(cache, "deploy", "--yes"))
+	a.push("22")
+	for i, r := range []Result{run(cache, "plan", "--json"), run(t.TempDir(), "plan", "--json"), run(cache, "plan", "--json", "--rebuild")} {
+		if got := strings.Count(r.Stdout, "its package changed"); got != i+1 {
+			t.Errorf("%d services get the new image, want %d: %s%s", got, i+1, r.Stdout, r.Stderr)
+		}
+	}
+}

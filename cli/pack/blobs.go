@@ -202,5 +202,5 @@ func isTemporary(err error) bool {
 	if errors.As(err, &said) {
 		return said.StatusCode >= http.StatusInternalServerError || said.StatusCode == http.StatusTooManyRequests || said.StatusCode == http.StatusRequestTimeout
 	}
-	return err != nil && !errors.Is(err, errPlainHTTP) && !errors.As(err, new(*fs.PathError))
+	return err != nil && !errors.Is(err, errPlainHTTP) && !errors.Is(err, errComeLater) && !errors.As(err, new(*fs.PathError))
 }

@@ -46,6 +46,8 @@ type PullOptions struct {
 	Cache    string   // where unfinished downloads are kept; "": nowhere
 	Insecure []string // registries, as HOST[:PORT], that may be used with a login over plain HTTP
 	Hurry    bool     // the caller can do without the registry, and does not wait long for it
+	Tags     string   // where the digests of tags are kept; "": nowhere
+	Have     string   // the digest of an image that the caller has: see ErrUnchanged
 }
 
 // How long a registry may take for an image's manifest and configuration.
@@ -56,6 +58,10 @@ const (
 
 // ErrUnavailable means that a registry has failed to say whether it has an image.
 var ErrUnavailable = errors.New("the registry is not available")
+
+// ErrUnchanged means that the name still stands for PullOptions.Have. Only a HEAD request was made, which registries do not
+// count as a pull.
+var ErrUnchanged = errors.New("the image has not changed")
 
 // RegistryOf returns the HOST[:PORT] in the name of an image; "" if that is invalid.
 func RegistryOf(at string) string {
@@ -80,14 +86,14 @@ func PullWith(ctx context.Context, at string, opts PullOptions) (*Pulled, error)
 	if r.platform, err = v1.ParsePlatform(opts.System); err != nil {
 		return nil, err
 	}
-	within, tries := manifestWithin, downloadTries
-	if opts.Hurry {
-		within = hurryWithin
-	}
+	within, tries := r.within(), downloadTries
 	ctx, cancel := context.WithCancelCause(ctx) // no deadline, because the library keeps it for the layers
 	defer time.AfterFunc(within, func() { cancel(fmt.Errorf("it has not answered in %s", within)) }).Stop()
 	for pause := downloadPause; ; pause *= 2 {
 		p, err := r.logIn(ctx)
+		if errors.Is(err, errComeLater) {
+			return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		}
 		if err == nil || !isOutage(err) && ctx.Err() == nil {
 			return p, refusal(err)
 		}
@@ -108,6 +114,13 @@ type puller struct {
 	ref      name.Reference
 	platform *v1.Platform
 	insecure bool
+}
+
+func (r puller) within() time.Duration {
+	if r.Hurry {
+		return hurryWithin
+	}
+	return manifestWithin
 }
 
 // logIn asks for the image with this machine's login, and then with the cluster's.
@@ -138,7 +151,7 @@ func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 }
 
 func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, error) {
-	repo, via := r.ref.Context(), client.Transport
+	repo, via := r.ref.Context(), http.RoundTripper(obedient{client.Transport, manifestWithin / 2})
 	if auth != authn.Anonymous && !r.insecure {
 		via = loginGuard{via}
 	}
@@ -146,7 +159,7 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 	if err != nil {
 		return nil, err
 	}
-	img, err := remote.Image(r.ref, remote.WithContext(ctx), remote.WithPlatform(*r.platform), remote.WithTransport(via))
+	img, err := r.find(remote.WithContext(ctx), remote.WithPlatform(*r.platform), remote.WithTransport(via))
 	if err != nil {
 		return nil, err
 	}
@@ -171,6 +184,32 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 		p.layers = append(p.layers, func() (io.ReadCloser, error) { return p.blobs.open(ctx, d) })
 	}
 	return p, nil
+}
+
+// find returns the image for the platform, or ErrUnchanged.
+func (r puller) find(opts ...remote.Option) (v1.Image, error) {
+	if r.Have != "" {
+		switch head, err := remote.Head(r.ref, opts...); {
+		case err == nil && r.isKnown(head.Digest.String()):
+			r.noteLookup(head.Digest.String(), r.Have)
+			return nil, ErrUnchanged
+		case errors.Is(err, errComeLater), errors.Is(refusal(err), errRefused): // other errors may be those of HEAD alone
+			return nil, err
+		}
+	}
+	named, err := remote.Get(r.ref, opts...)
+	if err != nil {
+		return nil, err
+	}
+	img, err := named.Image()
+	if err != nil {
+		return nil, err
+	}
+	digest, err := img.Digest()
+	if err == nil {
+		r.noteLookup(named.Digest.String(), digest.String())
+	}
+	return img, err
 }
 
 // secretOf returns the name of the secret with a registry's credentials. The name is unique to the host, so no other

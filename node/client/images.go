@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/cli/source"
@@ -79,7 +80,7 @@ func (s *imageShipment) bring(ctx context.Context) (k pack.Known, err error) {
 	if s.rebuild || s.svc.IsContainer() {
 		s.has.Flat = ""
 	}
-	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat)
+	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat, s.keeper())
 	if k, ok := s.images[key]; ok && s.suits(k) {
 		return k, nil
 	}
@@ -114,23 +115,47 @@ func (s *imageShipment) deployed() (pack.Known, bool) {
 	return k, err == nil && s.suits(k)
 }
 
+// keeper returns the name of a service that may keep its image, and so need not have that of others with the same tag.
+func (s *imageShipment) keeper() string {
+	if s.model.KeepImages[s.svc.Name] > 0 {
+		return s.svc.Name
+	}
+	return ""
+}
+
+// isFresh reports whether the model wants a deployed image to stay, wherever its tag points now.
+func (s *imageShipment) isFresh(old pack.Known) bool {
+	keep := s.model.KeepImages[s.svc.Name]
+	age := time.Since(pack.LookedUp(s.cache, s.pkg.Location, old.Said.Digest)) // the longest Duration if it never was
+	return keep > 0 && age <= keep && !s.rebuild
+}
+
 func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	at, registry := s.pkg.Location, pack.RegistryOf(s.pkg.Location)
 	pinned := strings.Contains(at, "@")
 	old, hasOld := s.deployed()
-	if hasOld && pinned && s.has.Deployed.System == s.system && (len(old.Said.Layers) > 0 || old.Tree == s.has.Flat) {
+	mayStay := hasOld && s.has.Deployed.System == s.system && (len(old.Said.Layers) > 0 || old.Tree == s.has.Flat)
+	if mayStay && (pinned || s.isFresh(old)) {
 		return old, nil
+	}
+	have := ""
+	if mayStay && !s.rebuild && s.has.Flat == "" {
+		have = old.Said.Digest
 	}
 	var p *pack.Pulled
 	err := s.outages[registry]
 	if err == nil || !hasOld {
 		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: hasOld,
+			Tags: s.cache, Have: have,
 			Secret: func(name string) []byte {
 				secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
 				return secret.Value
 			}})
 	}
 	switch {
+	case errors.Is(err, pack.ErrUnchanged):
+		s.note(fmt.Sprintf("%s is %s now.", at, have))
+		return old, nil
 	case hasOld && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
 		s.note(fmt.Sprintf("warning: %s was not looked up: %v", at, err)) // a deployment without changes shows no plan

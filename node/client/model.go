@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"os"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
@@ -35,6 +36,9 @@ type Model struct {
 	Skip func(dir, rel string, isDir bool) bool
 	// Inspect, if set, gets what each service's image declares. Upload then does not warn of it.
 	Inspect func(service string, declared image.Config)
+	// KeepImages says, by service, how long after a look-up the tag of its deployed image is not looked up again. The longest
+	// Duration means for ever.
+	KeepImages map[string]time.Duration
 
 	ignored map[string]ignore.Rules // by directory
 }

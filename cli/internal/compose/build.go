@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,6 +45,7 @@ func (t *translator) image(s *service) {
 		archive := maker.name + ".image.tar"
 		name, t.Builds[archive] = "./"+archive, t.build(maker)
 	}
+	t.KeepImages[s.name] = t.keepsImage(s)
 	if s.Platform == "" {
 		t.set(at, "image", name)
 		return
@@ -57,6 +60,25 @@ func (t *translator) image(s *service) {
 	default:
 		t.set(at, "image", map[string]any{"linux/" + architecture(arch): name})
 	}
+}
+
+// keepsImage returns for how long a written pull_policy keeps a deployed image.
+func (t *translator) keepsImage(s *service) time.Duration {
+	const forEver = time.Duration(math.MaxInt64)
+	_, tag, _ := strings.Cut(path.Base(s.Image), ":")
+	if s.PullPolicy == types.PullPolicyMissing || s.PullPolicy == types.PullPolicyIfNotPresent {
+		if tag != "" && tag != "latest" {
+			return forEver
+		}
+		if s.Build == nil {
+			t.warn(s.at.in("pull_policy"), "To keep a version, write its tag.", "each deploy looks up the tag latest, as the Compose specification says")
+		}
+	}
+	_, every, err := s.GetPullPolicy()
+	if err != nil {
+		t.warn(s.at.in("pull_policy"), "Write it as in every_12h.", "pull_policy has no effect: %v", err)
+	}
+	return every
 }
 
 func (t *translator) tag(s *service) string {

@@ -36,7 +36,7 @@ var rules = []rule{
 	{"", "models", refused, "Run the model's server as a service.", ""},
 	{"include.", "path env_file project_directory", works, "Local files only.", ""},
 
-	{inService, "image build platform pull_policy extends profiles", works, "Each deploy looks a tag up. `pull_policy: never` takes the image from your builder.", ""},
+	{inService, "image build platform pull_policy extends profiles", works, "See [pull_policy](#pull_policy).", ""},
 	{inService, "command entrypoint environment env_file working_dir user group_add umask init tty", works, "", ""},
 	{inService, "depends_on healthcheck restart stop_signal stop_grace_period deploy scale", works, "", ""},
 	{inService, "ports expose networks links container_name hostname extra_hosts", works, "", ""},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -22,7 +23,8 @@ type Model struct {
 	Diagnostics config.Diagnostics // with positions in the project's Source
 	Source      state.Source       // has ModelFile
 	Config      *config.Model
-	Secrets     map[string]string // the values to set, by name
+	Secrets     map[string]string        // the values to set, by name
+	KeepImages  map[string]time.Duration // as in client.Model
 
 	// These are by the Location of a package.
 	Builds  map[string]*Build
@@ -50,7 +52,8 @@ type translator struct {
 
 // Translate makes the model. images has what is known of the services' images, by their names in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
-	m := &Model{project: p, Secrets: map[string]string{}, Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{}}
+	m := &Model{project: p, Secrets: map[string]string{}, KeepImages: map[string]time.Duration{},
+		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{}}
 	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics)}, variables: p.variables,
 		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}}
 	if p.spec != nil {
