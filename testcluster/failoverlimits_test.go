@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -137,4 +138,30 @@ func TestFailoverWithoutAFitNode_Long(t *testing.T) {
 	if _, err := os.Stat(l.serverPath(odd, "live")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the node with another version got data: %v", err)
 	}
+}
+
+// The clients on a primary's own node pass no proxy that could reset them, and by now no replica there ends the server.
+//
+//soak:failovers
+func TestHungFormerPrimaryFreesItsClients(t *testing.T) {
+	soak.Only(t)
+	Require(t)
+	t.Parallel()
+	l := startFailoverLab(t, failoverSetup{nodes: 3, replicas: 1})
+	former, heir, spare := l.primary, l.replicas[0], l.bystanders()[0]
+	l.c.Partition([]*Node{former}, l.except(former))
+	deployed(t, former.Exec(t.Context(), "/bin/sh", "-c", "pkill -STOP -f '^postgres: .*db~writer'"))
+	Await(t, "a replica in its place", failoverTimeout, func() error {
+		s, err := heir.Status()
+		if err == nil && (len(s.Replicas) != 1 || s.Replicas[0].Node != spare.Name) {
+			err = fmt.Errorf("replicas: %+v", s.Replicas)
+		}
+		return err
+	})
+	l.c.Heal()
+	healed := len(l.history())
+	Await(t, "its clients, well before a server's grace time is over", time.Minute, func() error {
+		return firstFindings(l.history()[healed:].stalled(former.Name))
+	})
+	l.verify()
 }

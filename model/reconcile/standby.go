@@ -1,6 +1,10 @@
 package reconcile
 
-import "github.com/isonomia-mesh/isonomia/model/state"
+import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
 
 // ReplicatedServer returns the instance whose settings and address the standbys of a component go by: the primary that runs, or else
 // the next one. runs is false if the server is stopped or not deployed.
@@ -57,3 +61,7 @@ func RestoresUnsaved(s *state.State, component string) bool {
 	last, saved := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Timeline != held.Timeline && x.Kind().ServesTakeOver() })
 	return held.Snapshot != "" && held.From == "" && (!saved || last.IsChain() || !state.HeldByOther(s, last, ""))
 }
+
+// FormerPrimaryGrace is how long a server has for its shutdown once it has lost its lease or its instance. If it hangs, so do the
+// clients on its own node, until it is killed.
+const FormerPrimaryGrace = 15 * time.Second

@@ -208,7 +208,7 @@ func (a *Agent) watchLapses(ctx context.Context) {
 func (a *Agent) stopUnleased(ctx context.Context, s *state.State, r state.InstanceSpec) {
 	defer a.wake()
 	defer a.release(r.Key)
-	if err := a.instances.stop(ctx, a.instances.of(s, r, s.Instances.At(r.Key).Claim)); err != nil {
+	if err := a.instances.stop(ctx, unwanted(a.instances.of(s, r, s.Instances.At(r.Key).Claim))); err != nil {
 		a.cfg.Log.Warn("stopping for lack of a lease", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
 		return

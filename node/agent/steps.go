@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
@@ -217,10 +218,18 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 		inst = a.instances.of(s, spec, 0)
 	}
 	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "ending a process that is not wanted: " + st.Reason})
-	if err := a.instances.stop(ctx, inst); err != nil {
+	if err := a.instances.stop(ctx, unwanted(inst)); err != nil {
 		a.cfg.Log.Warn("ending a process", "instance", st.Instance, "err", err)
 		wait.For(ctx, stopRetry)
 	}
+}
+
+// unwanted returns an instance as it is stopped when it has no right to run.
+func unwanted(in activate.Instance) activate.Instance {
+	if types.Of(in.Type).Replicates {
+		in.Spec.Grace = reconcile.FormerPrimaryGrace
+	}
+	return in
 }
 
 // report proposes a report in the next batch, and waits until the local State shows it. Until then the instance counts as busy, so that

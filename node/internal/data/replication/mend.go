@@ -14,9 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// stopPatience is how long a former primary is left to its own instance's stop.
-const stopPatience = 15 * time.Second
-
 // mend asks the primary about data that are not in sync, and does what they need.
 func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Server, seen engine.Symptoms) error {
 	offer, err := r.askOffer(ctx, s, seen)
@@ -29,7 +26,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 	if err := standby.Accept(offer); err != nil {
 		return err
 	}
-	if seen.Role != engine.Replica && standby.Runs() && time.Since(r.trouble.since) < stopPatience {
+	if seen.Role != engine.Replica && standby.Runs() && time.Since(r.trouble.since) < reconcile.FormerPrimaryGrace {
 		return transient{errors.New("the former primary still runs")}
 	}
 	d := standby.Diagnose(ctx, offer, seen, &r.trouble.progress)
