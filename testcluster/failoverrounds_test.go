@@ -33,7 +33,7 @@ var failoverSetups = []failoverSetup{
 //soak:failovers
 func TestFailoverRounds_Long(t *testing.T) {
 	Require(t)
-	if os.Getenv(RaceEnv) != "1" { // under the detector, its clusters need the processors for themselves
+	if os.Getenv(RaceEnv) != "1" && !soak.On() { // else its clusters need the processors for themselves
 		t.Parallel()
 	}
 	setups := soak.Pick(failoverSetups[:2], failoverSetups[3:], failoverSetups)

@@ -45,9 +45,10 @@ func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 // DropCopy deletes what an interrupted clone or rewind has left. No other work on the data may be under way.
 func (l Layout) DropCopy() error { return statedir.Remove(string(l.beside())) }
 
-// copyConninfo is for programs whose sessions rest while they work on the disk.
+// copyConninfo is for programs whose sessions rest while they work on the disk. The server would compile pg_rewind's
+// query for its files, which takes far longer than running it.
 func (s Standby) copyConninfo(from engine.Source) string {
-	return fmt.Sprintf("%s options='%s -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyTimeout.Seconds())
+	return fmt.Sprintf("%s options='%s -c jit=off -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyTimeout.Seconds())
 }
 
 // Clone replaces the released data with a base backup.
