@@ -13,11 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
 const (
-	logFiles      = 8       // files kept, the current one included; the readers of every release look for as many
-	logBufferSize = 1 << 20 // bytes of one stream waiting for the disk
+	logFiles       = 8       // files kept, the current one included; the readers of every release look for as many
+	logBufferSize  = 1 << 20 // bytes of one stream waiting for the disk
+	reserveLogSize = 1 << 20 // bytes of all files, on a disk that has no more room for housekeeping
 )
 
 // logFile is one rotated log. Appending never waits for the disk: a goroutine writes in the background, and ends when the buffer is empty.
@@ -142,7 +144,11 @@ func (l *logFile) putPart(batch []byte) (int, error) {
 	if err := l.open(); err != nil {
 		return len(batch), err
 	}
-	n := fitting(batch, l.allowance.Load().Size/int64(l.files)-l.used)
+	size := l.allowance.Load().Size
+	if l.inReserve() {
+		size = min(size, reserveLogSize)
+	}
+	n := fitting(batch, size/int64(l.files)-l.used)
 	if n == 0 && l.used > 0 {
 		if err := l.rotate(); err != nil {
 			return len(batch), err
@@ -159,6 +165,12 @@ func (l *logFile) putPart(batch []byte) (int, error) {
 	}
 	l.used += int64(w)
 	return n, err
+}
+
+// inReserve reports whether only the services' part of the disk is left. Smaller files then push out the older ones.
+func (l *logFile) inReserve() bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(l.path, &fs) == nil && budget.Disk{Size: int64(fs.Blocks) * fs.Bsize, Free: int64(fs.Bavail) * fs.Bsize}.Left() < 0
 }
 
 // fitting returns the length of the longest run of whole records of b within limit bytes.

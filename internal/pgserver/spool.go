@@ -2,9 +2,13 @@ package pgserver
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
 const (
@@ -15,7 +19,8 @@ const (
 )
 
 // spoolProgram durably copies a segment to spool/LINEAGE-NAME, without the agent. If the spool has a quarter of the disk, or
-// more than is free, it is emptied: a gap in the archive is better than a server that stops.
+// more than is free, it is emptied: a gap in the archive is better than a server that stops. So it is if the services' reserve is
+// all that is left, and a quarter as much WAL has piled up for long. That reserve, in bytes, is set before these lines.
 const spoolProgram = `set -eu
 PATH=$PATH:/usr/bin:/bin
 case $2 in *.*) exit 0 ;; esac
@@ -23,7 +28,8 @@ read -r lineage < ` + lineageFile + `
 from=$1 spool=../` + spoolName + `
 to=$spool/$lineage-$2
 set -- $(du -sk $spool 2>/dev/null) $(stat -f -c '%S %b %a' $spool)
-if [ $(($1 * 1024 / $3)) -gt $(($4 / 4 < $5 ? $4 / 4 : $5)) ]; then
+stuck() { [ -n "$(find $spool -type f -mmin +10 2>/dev/null)" ]; }
+if [ $(($1 * 1024 / $3)) -gt $(($4 / 4 < $5 ? $4 / 4 : $5)) ] || { [ $5 -lt $((reserve / $3)) ] && [ $1 -gt $((reserve / 4096)) ] && stuck; }; then
 	echo "the spool of WAL is full, and is emptied: the archive will have a gap" >&2
 	find $spool -type f -delete
 fi
@@ -37,7 +43,14 @@ sync $spool
 func (l Layout) Spool() string { return filepath.Join(string(l), spoolName) }
 
 func (s Server) prepareSpool() error {
-	return errors.Join(s.OwnDir(s.Spool()), s.WriteConf(spoolScript, spoolProgram))
+	if err := s.OwnDir(s.Spool()); err != nil {
+		return err
+	}
+	var fs syscall.Statfs_t
+	if err := syscall.Statfs(s.Spool(), &fs); err != nil {
+		return fmt.Errorf("ask for the size of %s: %w", s.Spool(), err)
+	}
+	return s.WriteConf(spoolScript, fmt.Sprintf("reserve=%d\n%s", budget.Reserve(int64(fs.Blocks)*fs.Bsize), spoolProgram))
 }
 
 func (l Layout) spooled(lineage string, g segment) string {

@@ -30,3 +30,22 @@ func TestSpoolIsBounded(t *testing.T) {
 		t.Errorf("%d segments of an earlier timeline are left: %v", left, err)
 	}
 }
+
+func TestAStuckSpoolLeavesTheReserve(t *testing.T) {
+	s, bin := Server{Layout: Layout(t.TempDir())}, t.TempDir()
+	if err := errors.Join(s.MakeDirs(), s.OwnDir(s.Data()), s.OwnDir(s.Spool()), s.NewLineage(), s.WriteData("wal", strings.Repeat("x", 300<<10)),
+		os.WriteFile(filepath.Join(bin, "stat"), []byte("#!/bin/sh\necho 1024 20000 $FREE\n"), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	for i, step := range []struct {
+		freeKiB, waited string
+		want            int
+	}{{"9000", "1 hour", 1}, {"9000", "1 hour", 2}, {"1500", "1 minute", 3}, {"1500", "1 hour", 1}} {
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+spoolProgram, "sh", "wal", segment{1, uint64(i)}.String())
+		cmd.Dir, cmd.Env = s.Data(), []string{"PATH=" + bin + ":/bin", "FREE=" + step.freeKiB, "WAITED=" + step.waited, "reserve=2048000"}
+		out, err := cmd.CombinedOutput()
+		if left, _ := s.PruneSpool(func(string) string { return "" }); err != nil || left != step.want {
+			t.Fatalf("step %d: %d segments, want %d: %v %s", i, left, step.want, err, out)
+		}
+	}
+}

@@ -79,7 +79,9 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	return &Store{cfg: cfg, unpacked: &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects}, permits: newPermits(), uploads: newUploads(), wanted: make(chan roomRequest)}, nil
+	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploads(), wanted: make(chan roomRequest)}
+	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.roomToUnpack, Size: c.sizeOf}
+	return c, nil
 }
 
 // Run collects unreferenced data and, on a voter, fetches all deployed packages, until ctx ends.
@@ -130,8 +132,7 @@ func (c *Store) Unpack(ctx context.Context, pkg string) error {
 		return err
 	}
 	if _, err := os.Lstat(c.path(pkg)); err != nil {
-		info, _ := c.cfg.Objects.Info(id) // unpacking meets that error too
-		c.MakeRoom(ctx, int64(info.Bytes))
+		c.MakeRoom(ctx, c.sizeOf(id))
 	}
 	defer c.dirLocks.Lock(pkg)() // it may be on its way out
 	for _, owners := range formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg) {

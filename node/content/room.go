@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -64,6 +65,19 @@ func (c *Store) Relieve(ctx context.Context) {
 	}
 }
 
+func (c *Store) sizeOf(pkg snapshotstore.ID) int64 {
+	info, _ := c.cfg.Objects.Info(pkg) // unpacking meets that error too
+	return int64(info.Bytes)
+}
+
+// roomToUnpack lets a package use the services' part of the disk, for its service cannot run without it.
+func (c *Store) roomToUnpack(bytes int64) error {
+	if err := disk.RoomFor(c.cfg.Dir, bytes); disk.IsFull(err) && bytes > budget.Small {
+		return fmt.Errorf("no room to unpack it: %w; see isonomia df, and free some room", err)
+	}
+	return nil
+}
+
 // evictor belongs to one goroutine.
 type evictor struct {
 	*Store
@@ -76,7 +90,7 @@ type evictor struct {
 	wanted, staged int64 // bytes, in this round
 }
 
-// keepRoom makes room on request, and whenever less than plan.Comfort is free.
+// keepRoom makes room on request, and whenever less than budget.Comfort is free.
 func (c *Store) keepRoom(ctx context.Context) {
 	e, look := &evictor{Store: c, failed: map[string]time.Time{}}, time.NewTicker(pressureLook)
 	defer look.Stop()
@@ -97,7 +111,7 @@ func (c *Store) keepRoom(ctx context.Context) {
 
 func (e *evictor) lacksRoom() bool {
 	space, err := disk.SpaceAt(e.cfg.Dir)
-	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < plan.Comfort(space.Size))
+	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < budget.Comfort(space.Size))
 }
 
 func (e *evictor) round(ctx context.Context, wanted int64) {

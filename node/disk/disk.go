@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	problems "github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -229,7 +230,7 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 	w.health = was.after(c, w.cfg.Dir, now)
 	outlook := w.filling.Outlook()
 	if c.Size > 0 {
-		w.filling = w.filling.After(now, c.Size, c.Free, reserve(c.Size))
+		w.filling = w.filling.After(now, c.Size, c.Free, budget.NodeReserve(c.Size))
 	}
 	if w.health.text != was.text || w.filling.Outlook() != outlook {
 		select {

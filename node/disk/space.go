@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
 // Space is the size of a file system and its free part, in bytes and inodes. Space that only root may use is not free.
@@ -34,9 +35,6 @@ func (w *Watch) Space() Space {
 	return w.last.Space
 }
 
-// reserve is how many bytes of a disk stay free for the node itself: for its log, its journal and the logs of services.
-func reserve(size int64) int64 { return min(256<<20, size/20) }
-
 // RoomFor returns nil if bytes fit on the disk at path in addition to the node's reserve. Otherwise the error wraps
 // syscall.ENOSPC.
 func RoomFor(path string, bytes int64) error {
@@ -44,8 +42,8 @@ func RoomFor(path string, bytes int64) error {
 	if err != nil {
 		return err
 	}
-	if s.Free < bytes+reserve(s.Size) {
-		return fmt.Errorf("%s are needed and %s are free, of which %s are reserved for the node: %w", units.Bytes(bytes), units.Bytes(s.Free), units.Bytes(reserve(s.Size)), syscall.ENOSPC)
+	if s.Free < bytes+budget.NodeReserve(s.Size) {
+		return fmt.Errorf("%s are needed and %s are free, of which %s are reserved for the node: %w", units.Bytes(bytes), units.Bytes(s.Free), units.Bytes(budget.NodeReserve(s.Size)), syscall.ENOSPC)
 	}
 	return nil
 }
@@ -53,11 +51,11 @@ func RoomFor(path string, bytes int64) error {
 // IsFull reports whether an error says that the disk is full.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// maxHeadroom bounds what housekeeping leaves to the services, beyond the node's own reserve.
-const maxHeadroom = 1 << 30
+// Disk returns what decisions need of a Space.
+func (s Space) Disk() budget.Disk { return budget.Disk{Size: s.Size, Free: s.Free} }
 
 // Budget returns how many more bytes snapshots, dumps and scratch instances may take. The rest is for the services.
-func (s Space) Budget() int64 { return s.Free - reserve(s.Size) - min(s.Size/20, maxHeadroom) }
+func (s Space) Budget() int64 { return s.Disk().Left() }
 
 // WithinBudget is RoomFor for work that can wait.
 func WithinBudget(path string, bytes int64) error {

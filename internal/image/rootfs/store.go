@@ -39,6 +39,10 @@ type Objects interface {
 type Store struct {
 	Dir     string
 	Objects Objects
+	// Room is asked before a layer or a package of so many bytes is written. Optional.
+	Room func(bytes int64) error
+	// Size returns the bytes of the files of a package, for Room.
+	Size func(tree.ID) int64
 
 	unlisted sync.RWMutex // shared while a layer may be in no list yet
 	making   locks.ByName // by layer
@@ -56,12 +60,21 @@ func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
 		return err
 	}
 	if _, err := fs.Stat(pkg, layer.Dir); errors.Is(err, fs.ErrNotExist) {
-		return s.Objects.Materialise(ctx, id, dir)
+		return s.unpackFlat(ctx, id, dir)
 	}
 	if err := s.unpackImage(pkg, dir, owners); err != nil {
 		return fmt.Errorf("unpack the image: %w", err)
 	}
 	return nil
+}
+
+func (s *Store) unpackFlat(ctx context.Context, id tree.ID, dir string) error {
+	if _, err := os.Lstat(dir); err != nil && s.Room != nil {
+		if err := s.Room(s.Size(id)); err != nil {
+			return err
+		}
+	}
+	return s.Objects.Materialise(ctx, id, dir)
 }
 
 func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
@@ -132,7 +145,25 @@ func (s *Store) unpackLayer(diff layer.Diff, open func(id string) (fs.File, erro
 	}
 	name := tree.ID(sum.Sum(nil)).String()
 	defer s.making.Lock(name)()
-	return name, makeOnce(filepath.Join(s.Dir, layersDir, name), func(fresh string) error { return write(fresh, diff, open) })
+	return name, makeOnce(filepath.Join(s.Dir, layersDir, name), func(fresh string) error {
+		if err := s.roomFor(diff); err != nil {
+			return err
+		}
+		return write(fresh, diff, open)
+	})
+}
+
+func (s *Store) roomFor(diff layer.Diff) error {
+	if s.Room == nil {
+		return nil
+	}
+	var bytes int64
+	for _, c := range diff {
+		if c.Kind == layer.File {
+			bytes += c.Size
+		}
+	}
+	return s.Room(bytes)
 }
 
 // giveToRoot converts to OneOwner, with the modes of a flat package: the owner may do everything, and nobody else may write.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
@@ -17,7 +17,7 @@ import (
 func (r *Recoverer) leavesOn(src *source, snap state.Snapshot, bytes int64) string {
 	s := r.cfg.Replica.State()
 	space, err := disk.SpaceAt(filepath.Dir(r.cfg.Scratch))
-	if err != nil || s.Version < state.EvictionVersion || !snap.Encrypted || 2*bytes <= space.Free-plan.Comfort(space.Size) {
+	if err != nil || s.Version < state.EvictionVersion || !snap.Encrypted || 2*bytes <= space.Free-budget.Comfort(space.Size) {
 		return ""
 	}
 	return src.reader.NameIn(s)
