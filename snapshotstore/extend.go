@@ -4,58 +4,62 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 
+	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Extend makes a snapshot of the files of base and those of the tar archive that write produces, which win. A zero base
 // is empty. Of base only the directories are read, unless it has another key: then it is stored anew.
 func (s *Store) Extend(ctx context.Context, base ID, key *[32]byte, write func(io.Writer) error) (StateInfo, error) {
-	seed, err := s.seed(ctx, base, key)
+	d, err := s.NewDraft(key)
 	if err != nil {
-		return StateInfo{}, fmt.Errorf("extend snapshot %s: %w", base, err)
+		return StateInfo{}, err
 	}
-	r, w := io.Pipe()
-	var writing sync.WaitGroup
-	writing.Go(func() { w.CloseWithError(write(w)) })
-	defer writing.Wait()
-	info, err := s.importTar(ctx, r, ImportOptions{Limits: s.opts.StateLimits, Key: key}, seed)
-	if err == nil { // the writer may yet fail after the archive's end
-		_, err = io.Copy(io.Discard, r)
+	defer d.Close()
+	if err := d.BeginWith(ctx, base, func(w io.Writer) error { return s.ExportTar(ctx, base, w) }); err != nil {
+		return StateInfo{}, err
 	}
-	r.CloseWithError(err)
-	return info, err
+	return d.AddTar(ctx, write)
+}
+
+// BeginWith gives an empty Draft the files of a snapshot, of which the store needs only the outline. If that has another key,
+// they are read from the tar archive that export writes.
+func (d *Draft) BeginWith(ctx context.Context, base ID, export func(io.Writer) error) error {
+	if base.IsZero() {
+		return nil
+	}
+	root, err := d.s.trees.Object(tree.StateRoot(base))
+	switch {
+	case err != nil:
+	case d.key.Name(root.Append(nil)) == base:
+		d.base = base
+	default:
+		_, err = d.AddTar(ctx, export)
+	}
+	if err != nil {
+		return fmt.Errorf("extend snapshot %s: %w", base, err)
+	}
+	return nil
 }
 
 // entryWalk calls each for the entries of a snapshot, as tree.Reader.Walk does.
 type entryWalk = func(each func(string, *tree.Entry) error) error
 
-// seed returns the entries of base, with objects of that key.
-func (s *Store) seed(ctx context.Context, base ID, key *[32]byte) (entryWalk, error) {
-	if base.IsZero() {
-		return nil, nil
-	}
-	by, err := s.keys.sealer(key)
-	if err != nil {
-		return nil, err
-	}
-	naming, err := s.keys.naming(by)
-	if err != nil {
-		return nil, err
-	}
-	root, err := s.trees.Object(tree.StateRoot(base))
-	if err != nil {
-		return nil, err
-	}
-	if naming.Name(root.Append(nil)) != base {
-		anew, err := s.Extend(ctx, ID{}, key, func(w io.Writer) error { return s.ExportTar(ctx, base, w) })
+// AddTar returns the snapshot of the files so far and those of the tar archive that write produces, which win.
+func (d *Draft) AddTar(ctx context.Context, write func(io.Writer) error) (info StateInfo, err error) {
+	var seed entryWalk
+	if !d.base.IsZero() {
+		top, err := d.s.trees.Root(d.base, tree.Snapshot)
 		if err != nil {
-			return nil, err
+			return info, err
 		}
-		return s.seed(ctx, anew.Root, key)
+		seed = func(each func(string, *tree.Entry) error) error { return d.s.trees.Walk(ctx, ".", top, each) }
 	}
-	return func(each func(string, *tree.Entry) error) error {
-		return s.trees.Walk(ctx, ".", root.Root.Entry(), each)
-	}, nil
+	err = piped(write, func(r io.Reader) (err error) {
+		info, err = d.importTar(ctx, r, archive.Options{Limits: d.s.opts.StateLimits}, seed)
+		return err
+	})
+	d.base = info.Root
+	return info, err
 }

@@ -331,33 +331,14 @@ type ImportOptions struct {
 // ImportTar makes a snapshot of a tar archive: see archive.Import. After an error, the next Collect removes what was
 // stored.
 func (s *Store) ImportTar(ctx context.Context, r io.Reader, opts ImportOptions) (StateInfo, error) {
-	info, err := s.importTar(ctx, r, opts, nil)
+	d, err := s.NewDraft(opts.Key)
+	if err != nil {
+		return StateInfo{}, fmt.Errorf("import archive: %w", err)
+	}
+	defer d.Close()
+	info, err := d.importTar(ctx, r, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File}, nil)
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}
 	return info, nil
-}
-
-func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions, seed entryWalk) (info StateInfo, err error) {
-	by, err := s.keys.sealer(opts.Key)
-	if err != nil {
-		return info, err
-	}
-	key, err := s.keys.naming(by)
-	if err != nil {
-		return info, err
-	}
-	o, err := s.packs.begin()
-	if err != nil {
-		return info, err
-	}
-	var stored atomic.Uint64
-	objects := s.snapshotWriter(key, by, &stored)
-	got, err := archive.ImportOver(ctx, seed, r, objects, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File})
-	if err == nil {
-		info = StateInfo{Totals: got.Root.Dir.Totals, Read: got.Read, Skipped: got.Skipped}
-		err = s.putRoot(ctx, objects, got.Root, nil, &info)
-	}
-	info.Stored = stored.Load()
-	return info, o.end(err)
 }

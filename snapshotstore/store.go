@@ -85,7 +85,7 @@ type Store struct {
 	collecting sync.Mutex // one Collect at a time; it is locked before the mutexes of packs
 	latest     latest
 	unsettled  unsettled
-	lenders    sync.Map // the keys are *Outline
+	lenders    sync.Map // each key is a lender
 }
 
 // Open opens or creates the store in a directory, and removes the leftovers of a crash. It returns an *InUseError if
@@ -203,6 +203,9 @@ func (s *Store) Absent(ids []ID) []ID {
 	}
 	return out
 }
+
+// Dir returns the directory of the store.
+func (s *Store) Dir() string { return s.dir }
 
 // Hold begins a Hold. The caller must release it.
 func (s *Store) Hold() *Hold { return s.packs.clock.hold() }

@@ -54,6 +54,8 @@ type ScanOptions struct {
 	// Salvage takes what a damaged disk still gives. Unreadable blocks become zeros, unreadable entries are left out, and
 	// Scanned.Left names both.
 	Salvage bool
+	// Streamed has, by path, the size and chunks of files that are empty in the directory.
+	Streamed map[string]*tree.Entry
 }
 
 // Scanned is the result of a scan.
@@ -389,6 +391,9 @@ func (d *scanDir) noteLink(x *item) {
 func (d *scanDir) add(x *item) error {
 	if x.gone {
 		return nil
+	}
+	if content := d.opts.Streamed[tree.Join(d.rel, x.Name)]; content != nil {
+		x.Size, x.Level, x.Refs = content.Size, content.Level, content.Refs
 	}
 	switch {
 	case x.Kind == tree.Dir:

@@ -1,7 +1,7 @@
 package tree
 
 import (
-	"errors"
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -63,7 +63,7 @@ func (w *Writer) emitAll(pieces [][]byte) ([]ID, error) {
 	}
 	work()
 	helpers.Wait()
-	return ids, errors.Join(errs...)
+	return ids, cmp.Or(errs...) // one full disk fails them all
 }
 
 // Workers bound how many goroutines work at the same time: each holds a token.

@@ -1,0 +1,43 @@
+package snapshotstore
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+var errMeasured = errors.New("enough is known")
+
+// Measure returns how many bytes PutState would add, and writes nothing. It stops once that is more than limit.
+// It needs StateOptions.Name to pass over unchanged files.
+func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limit int64) (int64, error) {
+	d, err := s.NewDraft(opts.Key)
+	if err != nil {
+		return 0, err
+	}
+	defer d.Close()
+	cache := s.openCache("state", opts.Name, d.key)
+	defer cache.Close()
+	var growth atomic.Int64
+	var seen sync.Map // ids
+	d.objects.Emit = func(plain []byte) (ID, error) {
+		id := d.key.Name(plain)
+		if _, again := seen.LoadOrStore(id, nil); again || s.packs.touch(id) {
+			return id, nil
+		}
+		if growth.Add(recordHeader+int64(len(s.packs.codec.encode(nil, plain, KeyedNaming)))) > limit {
+			return id, errMeasured
+		}
+		return id, nil
+	}
+	_, err = directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Log: s.log,
+		Known: cache.Root(), Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }})
+	if errors.Is(err, errMeasured) {
+		err = nil
+	}
+	return growth.Load(), err
+}
