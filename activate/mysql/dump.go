@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -22,14 +23,21 @@ const (
 
 // Dump saves the definitions, the rows and the sums of their hashes, all as of one moment.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
-	p, err := m.dump(ctx, in, dir, final)
+	return m.DumpInto(ctx, in, dir, final, activate.FilesIn(dir))
+}
+
+var _ activate.StreamDumper = (*Module)(nil)
+
+// DumpInto implements activate.StreamDumper.
+func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string, final bool, large activate.FileSink) (activate.Payload, error) {
+	p, err := m.dump(ctx, in, dir, final, large)
 	if err != nil {
 		return activate.Payload{}, fmt.Errorf("dump database %q: %w", databaseOf(in), err)
 	}
 	return *p, nil
 }
 
-func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, final bool) (*activate.Payload, error) {
+func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, final bool, large activate.FileSink) (*activate.Payload, error) {
 	c, err := m.find(ctx, in)
 	if err == nil && !c.before { // a database that is not adopted yet is only read
 		c, err = m.claim(ctx, in)
@@ -44,7 +52,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil || !c.whole() || final && live {
 		return nil, errors.Join(err, errors.New("it is absent, not complete, or not stopped"))
 	}
-	at, facts, err := c.saveRows(ctx, filepath.Join(dir, rowsFile))
+	at, facts, err := c.saveRows(ctx, large)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +84,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 }
 
 // saveRows holds the database while it writes the rows to a new file.
-func (c *component) saveRows(ctx context.Context, path string) (*moment, map[string]string, error) {
+func (c *component) saveRows(ctx context.Context, into activate.FileSink) (*moment, map[string]string, error) {
 	reader, drop, err := c.reader(ctx, c.name)
 	if err != nil {
 		return nil, nil, err
@@ -88,13 +96,12 @@ func (c *component) saveRows(ctx context.Context, path string) (*moment, map[str
 		return nil, nil, err
 	}
 	defer at.close()
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, nil, err
-	}
-	facts, err := at.read(f)
-	if err == nil {
-		_, err = f.WriteString(endMark)
-	}
-	return at, facts, errors.Join(err, f.Close())
+	var facts map[string]string
+	err = into(rowsFile, func(w io.Writer) (err error) {
+		if facts, err = at.read(w); err == nil {
+			_, err = io.WriteString(w, endMark)
+		}
+		return err
+	})
+	return at, facts, err
 }

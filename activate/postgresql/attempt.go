@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -30,13 +31,14 @@ var lockFailure = regexp.MustCompile(`ERROR: +(deadlock detected|canceling state
 type attempt struct {
 	dumper
 	name, dir string
+	large     activate.FileSink
 	restrict  bool          // pg_dump supports \restrict
 	patience  time.Duration // what is left of it
 }
 
 // dump writes one moment of the database called name to dir.
-func dump(ctx context.Context, s server, name, dir string, patience time.Duration) (p activate.Payload, err error) {
-	a := attempt{name: name, dir: dir, patience: patience}
+func dump(ctx context.Context, s server, name, dir string, large activate.FileSink, patience time.Duration) (p activate.Payload, err error) {
+	a := attempt{name: name, dir: dir, large: large, patience: patience}
 	if a.dumper, err = s.dumper(ctx); err != nil {
 		return p, err
 	}
@@ -150,19 +152,19 @@ func (a *attempt) work(ctx context.Context, fail func(error), t *transaction, r 
 			fail(err)
 		}
 	}
-	section := func(file, section string, each func([]byte, bool)) {
-		report(a.pgDump(ctx, a.name, filepath.Join(a.dir, file), t.snapshot, a.restrict, each, section))
+	section := func(into activate.FileSink, file, section string, each func([]byte, bool)) {
+		report(into(file, func(w io.Writer) error { return a.pgDump(ctx, w, t.snapshot, each, section) }))
 	}
 	var dumps sync.WaitGroup
 	writing := make(chan struct{}) // pg_dump reads all definitions before it writes, even for the rows alone
 	dumps.Go(func() {
 		writes := sync.OnceFunc(func() { close(writing) })
 		defer writes()
-		section(rowsFile, "data", func(line []byte, start bool) { writes(); r.data.add(line, start) })
+		section(a.large, rowsFile, "data", func(line []byte, start bool) { writes(); r.data.add(line, start) })
 	})
 	dumps.Go(func() {
-		section(beforeFile, "pre-data", r.objects.add)
-		section(afterFile, "post-data", r.objects.add)
+		section(activate.FilesIn(a.dir), beforeFile, "pre-data", r.objects.add)
+		section(activate.FilesIn(a.dir), afterFile, "post-data", r.objects.add)
 		<-writing
 		close(defined)
 	})
@@ -187,6 +189,6 @@ func (a *attempt) payload(r reading) (activate.Payload, error) {
 	}
 	r.objects.setFacts(r.facts, a.versions())
 	err := errors.Join(a.checkSyntax(filepath.Join(a.dir, beforeFile)), a.checkSyntax(filepath.Join(a.dir, afterFile)),
-		suitHeaders(a.dir, a.major), r.description.write(filepath.Join(a.dir, propertiesFile)))
+		r.description.write(filepath.Join(a.dir, propertiesFile)))
 	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schema(), Left: r.description.leftOut()}, err
 }

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math/big"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,6 +32,13 @@ const (
 
 // Dump runs pg_dump on the snapshot of a transaction in which the server computes the fingerprint.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
+	return m.DumpInto(ctx, in, dir, final, activate.FilesIn(dir))
+}
+
+var _ activate.StreamDumper = (*Module)(nil)
+
+// DumpInto implements activate.StreamDumper.
+func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string, final bool, large activate.FileSink) (activate.Payload, error) {
 	c, err := m.find(ctx, in)
 	if err == nil && !c.before { // a database that is not adopted yet is only read
 		err = c.mark(ctx)
@@ -50,7 +55,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
-		p, err = dump(ctx, c.server, name, dir, lockPatience)
+		p, err = dump(ctx, c.server, name, dir, large, lockPatience)
 		return err
 	})
 	if err == nil && name != c.name {
@@ -101,16 +106,17 @@ func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.
 	return c
 }
 
-// pgDump dumps a section to path, and calls each as copyDump does.
-func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, each func([]byte, bool), section string) error {
-	c := s.pgDumpCommand(name, snapshot, section)
-	if restrict {
+// pgDump writes a section, and calls each as copyDump does.
+func (a *attempt) pgDump(ctx context.Context, w io.Writer, snapshot string, each func([]byte, bool), section string) error {
+	c := a.pgDumpCommand(a.name, snapshot, section)
+	if a.restrict {
 		c.Args = append(c.Args, "--restrict-key="+key)
 	}
-	if err := runner.Into(ctx, c, path, func(w io.Writer, r io.Reader) error { return copyDump(w, r, each) }); err != nil {
+	out := &sectionWriter{w: w, suited: a.major >= timeoutSince}
+	if err := runner.Pipe(ctx, c, func(r io.Reader) error { return copyDump(out, r, each) }); err != nil {
 		return err
 	}
-	return trim(path)
+	return out.end(section)
 }
 
 // copyDump copies a dump without the programs' versions in its header, so that equal states give equal dumps. It calls each
@@ -164,29 +170,41 @@ func (d *dataTally) add(line []byte, start bool) {
 	}
 }
 
-const complete = "-- PostgreSQL database dump complete\n--\n"
+const (
+	complete   = "-- PostgreSQL database dump complete\n--\n"
+	maxTrailer = len(complete) + 200
+)
 
-// trim checks that a dump has its final comment, and drops the \unrestrict line after it.
-func trim(path string) error {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
+// sectionWriter does to a stream what suitHeader does to a file, and holds back its last bytes for end.
+type sectionWriter struct {
+	w      io.Writer
+	held   []byte
+	suited bool
+}
+
+func (s *sectionWriter) Write(b []byte) (int, error) {
+	if s.held = append(s.held, b...); len(s.held) < maxHeader+maxTrailer {
+		return len(b), nil
 	}
-	defer f.Close()
-	fi, err := f.Stat()
-	if err != nil {
-		return err
+	return len(b), s.pass(len(s.held) - maxTrailer)
+}
+
+func (s *sectionWriter) pass(n int) error {
+	if at := bytes.Index(s.held[:min(n, maxHeader)], []byte(timeoutLine)); at >= 0 && !s.suited {
+		copy(s.held[at:], commentedOut)
 	}
-	from := max(0, fi.Size()-int64(len(complete))-200)
-	tail, err := io.ReadAll(io.NewSectionReader(f, from, 1<<10))
-	if err != nil {
-		return err
+	_, err := s.w.Write(s.held[:n])
+	s.held, s.suited = slices.Delete(s.held, 0, n), true
+	return err
+}
+
+// end checks that the section has its final comment, and drops the \unrestrict line after it.
+func (s *sectionWriter) end(section string) error {
+	at := bytes.LastIndex(s.held, []byte(complete))
+	if at < max(0, len(s.held)-maxTrailer) {
+		return fmt.Errorf("the dump of section %s is not complete: its last line is missing", section)
 	}
-	at := bytes.LastIndex(tail, []byte(complete))
-	if at < 0 {
-		return fmt.Errorf("the dump %s is not complete: its last line is missing", filepath.Base(path))
-	}
-	return f.Truncate(from + int64(at+len(complete)))
+	return s.pass(at + len(complete))
 }
 
 // restricts reports whether pg_dump supports \restrict, which keeps a dump from running programs where it is loaded.

@@ -134,7 +134,8 @@ func givesWay(t *testing.T, c *cluster) {
 	run := application(t, in)
 	refused := func(words ...string) {
 		t.Helper()
-		_, err := dump(t.Context(), serverOf(in.Settings), "busy", t.TempDir(), 100*time.Millisecond)
+		dir := t.TempDir()
+		_, err := dump(t.Context(), serverOf(in.Settings), "busy", dir, activate.FilesIn(dir), 100*time.Millisecond)
 		t.Log(err)
 		for _, want := range words {
 			if !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), want) {

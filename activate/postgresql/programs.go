@@ -107,7 +107,8 @@ func (d dumper) checkSyntax(path string) error {
 const (
 	timeoutLine  = "\nSET transaction_timeout = 0;\n" // in the header of each dump from timeoutSince on
 	timeoutSince = 17
-	maxHeader    = 512 // bytes up to that line's end
+	commentedOut = "\n-- " // overwrites the start of that line
+	maxHeader    = 512     // bytes up to that line's end
 )
 
 // suitHeaders turns the setting that a payload's own server does not know into a comment. major is 0 if it is unknown.
@@ -141,6 +142,6 @@ func suitHeader(path string) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.WriteAt([]byte("\n-- "), int64(at))
+	_, err = w.WriteAt([]byte(commentedOut), int64(at))
 	return errors.Join(err, w.Close())
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
@@ -30,7 +31,8 @@ func otherClients(t *testing.T, c *cluster) {
 		s.dirs = append(s.dirs, dir)
 	}
 	s.dirs = append(s.dirs, c.bin)
-	p, err := dump(t.Context(), s, "clients", t.TempDir(), lockPatience)
+	into := t.TempDir()
+	p, err := dump(t.Context(), s, "clients", into, activate.FilesIn(into), lockPatience)
 	succeed(t, err)
 	for _, file := range []string{beforeFile, rowsFile, afterFile} {
 		b, err := os.ReadFile(filepath.Join(p.Dir, file))

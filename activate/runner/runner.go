@@ -181,7 +181,12 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	err = Pipe(ctx, c, func(r io.Reader) error { return keep(f, r) })
+	return errors.Join(err, f.Close())
+}
+
+// Pipe runs a command, and gives its output to keep.
+func Pipe(ctx context.Context, c Command, keep func(r io.Reader) error) error {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return err
@@ -193,9 +198,9 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 	if err != nil {
 		return err
 	}
-	err = keep(f, r)
+	err = keep(r)
 	r.Close() // ends c if keep has failed
-	return errors.Join(err, wait(), f.Close())
+	return errors.Join(err, wait())
 }
 
 // launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.

@@ -40,6 +40,21 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	return p, err
 }
 
+var _ activate.DumpSizer = (*Module)(nil)
+
+// LeastDump returns the size of the main database; 0 where Dump has an error to tell.
+func (m *Module) LeastDump(in activate.Instance) int64 {
+	from, err := m.Source(in, false)
+	if err != nil {
+		return 0
+	}
+	info, err := os.Lstat(filepath.Join(from, file))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
 func dump(ctx context.Context, from, dir string) (facts map[string]string, left []string, err error) {
 	owner, err := statedir.OwnerAt(from)
 	if err != nil {

@@ -1,0 +1,36 @@
+package activate
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// StreamDumper is a module whose dumps need no room on the disk.
+type StreamDumper interface {
+	// DumpInto is Dump, but gives the large files of dir to a sink, which may leave them empty.
+	DumpInto(ctx context.Context, in Instance, dir string, final bool, large FileSink) (Payload, error)
+}
+
+// DumpSizer is a module that knows beforehand that a dump cannot fit.
+type DumpSizer interface {
+	// LeastDump returns how many bytes Dump writes at least.
+	LeastDump(in Instance) int64
+}
+
+// FileSink creates a new file of a dump, with what write produces. It may be as slow as an upload.
+type FileSink func(name string, write func(io.Writer) error) error
+
+// FilesIn returns the sink that writes to a directory.
+func FilesIn(dir string) FileSink {
+	return func(name string, write func(io.Writer) error) error {
+		f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		err = write(f)
+		return errors.Join(err, f.Close())
+	}
+}
