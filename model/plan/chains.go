@@ -63,6 +63,11 @@ func OpenChain(s *state.State, component, lineage string) (head state.Snapshot, 
 	return s.NewestSnapshot(component, own)
 }
 
+// GrowsOnRemote reports whether a remote holds a chain, and still takes more of it.
+func GrowsOnRemote(s *state.State, chain state.Snapshot) bool {
+	return slices.ContainsFunc(HoldingRemotes(s, chain.CustodyKey()), func(r state.Remote) bool { return r.Name == chain.Remote })
+}
+
 // BaseBackupDue reports whether a chain is to be followed by a new one.
 func BaseBackupDue(s *state.State, head state.Snapshot, now time.Time) bool {
 	every := cmp.Or(s.Policy(head.System, head.Service).Every, BackupEvery)
@@ -86,7 +91,8 @@ func StartedSince(s *state.State, server state.Instance, since, now time.Time) b
 // lost with the primary's node.
 func ArchivedWAL(s *state.State, component, lineage, node string) string {
 	last, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
-		return x.IsChain() && x.Archive.Lineage == lineage && (slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2))
+		safe := x.Remote != "" || slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2)
+		return x.IsChain() && x.Archive.Lineage == lineage && safe
 	})
 	return last.Archive.LastWAL
 }

@@ -9,14 +9,13 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -30,62 +29,65 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 	if !state.HeldByOther(s, head, "") {
 		return head, fmt.Errorf("%w: no node that is up has snapshot %d", engine.ErrGap, head.Generation)
 	}
-	if err := d.Fetch(ctx, s, head); err != nil {
-		if whole, looked := d.Has(ctx, head); looked == nil && !whole && slices.Equal(head.Holders, []string{d.cfg.Node}) {
-			err = fmt.Errorf("%w: %w", engine.ErrGap, err)
-		}
+	if err := d.reachChain(ctx, s, head); err != nil {
 		return head, err
 	}
 	next, err := d.withFiles(ctx, head, wal)
+	if lostOnRemote := head.Remote != "" && errors.Is(err, snapshotstore.ErrMissing); lostOnRemote {
+		err = fmt.Errorf("%w: %w", engine.ErrGap, err)
+	}
 	next.Archive.Until, next.Archive.LastWAL = to.At, to.Segment
 	return next, err
 }
 
+// reachChain brings a chain into the store, unless it grows on a remote.
+func (d *Store) reachChain(ctx context.Context, s *state.State, head state.Snapshot) error {
+	if d.UseKey(s); plan.GrowsOnRemote(s, head) {
+		return nil
+	}
+	if head.Remote != "" && !slices.Contains(head.Holders, d.cfg.Node) {
+		return fmt.Errorf("%w: remote %s, which has snapshot %d, no longer takes these data", engine.ErrGap, head.Remote, head.Generation)
+	}
+	err := d.Fetch(ctx, s, head)
+	if err != nil && slices.Equal(head.Holders, []string{d.cfg.Node}) {
+		if whole, looked := d.Has(ctx, head); looked == nil && !whole {
+			return fmt.Errorf("%w: %w", engine.ErrGap, err)
+		}
+	}
+	return err
+}
+
 // BaseBackup begins a chain of the running server of a target, after a cut. It returns the cut from which the chain counts.
 func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut) (snap state.Snapshot, end engine.Cut, err error) {
-	hold := d.cfg.Objects.Hold()
-	defer hold.Release()
 	d.UseKey(s)
-	snap = state.Snapshot{System: t.Spec.System, Service: t.Spec.Service, Container: t.Spec.Container, Type: t.Spec.Spec.Type, Server: server.Version(), Schema: after.Lineage}
-	if snap.Facts, err = d.putServerFacts(ctx, t, server); err != nil {
-		return snap, end, err
+	out, err := d.putStream(ctx, stream{after: newestOr(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
+		var info snapshotstore.StateInfo
+		if info, end, err = copyServer(ctx, draft, server, after); err != nil {
+			return Dumped{}, err
+		}
+		defer d.stages.Lock(string(t.Stage))()
+		return d.describe(ctx, s, t, activate.Payload{Facts: server.Facts(), Server: server.Version(), Schema: after.Lineage}, info, key, "")
+	}})
+	out.Snapshot.Archive = state.Archive{Chain: rand.Text(), Lineage: end.Lineage, From: end.At, Until: end.At, FirstWAL: end.Segment, LastWAL: end.Segment}
+	return out.Snapshot, end, err
+}
+
+// copyServer adds a base backup to a draft, and the WAL of the meantime.
+func copyServer(ctx context.Context, draft *snapshotstore.Draft, server engine.ChainSource, after engine.Cut) (info snapshotstore.StateInfo, end engine.Cut, err error) {
+	if _, err = draft.AddTar(ctx, func(w io.Writer) error { return server.BaseBackup(ctx, w) }); err != nil {
+		return info, end, err
 	}
-	copying, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go watchSpace(copying, t.Stage, cancel)
-	base, err := d.withFiles(copying, snap, func(w io.Writer) error { return server.BaseBackup(copying, w) })
-	defer d.Settle(state.Snapshot{ID: base.ID})
-	if err != nil && disk.IsFull(context.Cause(copying)) {
-		hold.Release()
-		last, _ := s.NewestSnapshot(snap.CustodyKey(), nil)
-		d.makeRoom(ctx, last.Size) // for the next try
-		err = fmt.Errorf("it would fill the disk: %w", syscall.ENOSPC)
+	if end, err = server.Cut(ctx); err != nil {
+		return info, end, err
 	}
-	if err == nil {
-		end, err = server.Cut(ctx)
-	}
-	if err == nil && end.Lineage != after.Lineage {
-		err = errors.New("the server was restored meanwhile")
-	}
-	if err != nil {
-		return snap, end, err
+	if end.Lineage != after.Lineage {
+		return info, end, errors.New("the server was restored meanwhile")
 	}
 	wal, err := server.WAL(after.Segment, after.Segment, end)
 	if err == nil {
-		snap, err = d.withFiles(ctx, base, wal)
+		info, err = draft.AddTar(ctx, wal)
 	}
-	snap.Stored += base.Stored
-	snap.Archive = state.Archive{Chain: rand.Text(), Lineage: end.Lineage, From: end.At, Until: end.At, FirstWAL: end.Segment, LastWAL: end.Segment}
-	return snap, end, err
-}
-
-func (d *Store) putServerFacts(ctx context.Context, t Target, server engine.ChainSource) (string, error) {
-	key, err := d.Key(ctx, t.Spec.CustodyKey())
-	if err != nil {
-		return "", err
-	}
-	defer d.stages.Lock(string(t.Stage))()
-	return d.putFacts(ctx, t, server.Facts(), nil, key, "")
+	return info, end, err
 }
 
 // WithTarget returns a stray snapshot that recovers a stored chain to a time.
@@ -111,20 +113,41 @@ func setTarget(p activate.Payload, at time.Time) error {
 
 func targetText(at time.Time) []byte { return at.UTC().AppendFormat(nil, time.RFC3339Nano) }
 
-// withFiles returns a new snapshot like a stored one, with the files of a tar archive too. One without an ID is empty.
+// withFiles returns a new snapshot like another, with the files of a tar archive too. If the store lacks that one, both are on its remote.
 func (d *Store) withFiles(ctx context.Context, of state.Snapshot, files func(io.Writer) error) (state.Snapshot, error) {
-	var base snapshotstore.ID
-	key, err := d.Key(ctx, of.CustodyKey())
-	if err == nil && of.ID != "" {
-		base, err = snapshotstore.ParseID(of.ID)
-	}
+	base, err := snapshotstore.ParseID(of.ID)
 	if err != nil {
 		return of, err
 	}
-	info, err := d.cfg.Objects.Extend(ctx, base, key, files)
-	now := time.Now().UTC()
-	return state.Snapshot{System: of.System, Service: of.Service, Container: of.Container, Type: of.Type, Facts: of.Facts, Server: of.Server, Schema: of.Schema, Archive: of.Archive,
-		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Encrypted: key != nil}, err
+	// WAL is urgent, for it takes more room in the spool than in the store.
+	st := stream{after: of, extends: true, urgent: true, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+		if err := draft.BeginWith(ctx, base, func(w io.Writer) error { return d.Export(ctx, of, "", w) }); err != nil {
+			return Dumped{}, err
+		}
+		info, err := draft.AddTar(ctx, files)
+		now := time.Now().UTC()
+		return Dumped{Snapshot: state.Snapshot{System: of.System, Service: of.Service, Container: of.Container, Type: of.Type, Facts: of.Facts, Server: of.Server, Schema: of.Schema, Archive: of.Archive,
+			ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Encrypted: key != nil}}, err
+	}}
+	out, err := d.putExtension(ctx, st)
+	return out.Snapshot, err
+}
+
+func (d *Store) putExtension(ctx context.Context, st stream) (Dumped, error) {
+	of := st.after
+	if of.Remote == "" {
+		return d.putStream(ctx, st)
+	}
+	if _, err := d.Key(ctx, of.CustodyKey()); err != nil {
+		return Dumped{}, err
+	}
+	if whole, _ := d.Has(ctx, of); whole && slices.Contains(of.Holders, d.cfg.Node) { // the fetch below meets that error too
+		return d.putStream(ctx, st)
+	}
+	if err := d.fetchTree(ctx, of, of.ID, snapshotstore.FetchOptions{Outline: true}); err != nil {
+		return Dumped{}, err
+	}
+	return d.spill(ctx, &spiller{stream: st, remote: of.Remote, begun: true})
 }
 
 // Extract dumps a database from a snapshot of its server, through a scratch server. Both targets are scratch ones.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
@@ -66,22 +65,19 @@ func (d *Store) DumpTo(ctx context.Context, s *state.State, t Target, node strin
 func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users, to string) (Dumped, error) {
 	d.UseKey(s)
 	defer d.stages.Lock(string(t.Stage))()
+	if module, streams := t.Module.(activate.StreamDumper); streams && to == "" {
+		return d.dumpStream(ctx, s, t, module, users)
+	}
 	dir, err := t.Stage.empty("dump")
 	if err != nil {
 		return Dumped{}, err
 	}
 	defer d.discard(dir)
-	if last, ok := s.NewestSnapshot(t.Spec.CustodyKey(), nil); ok && users == Running && !types.HasPlainFiles(last.Type) {
-		d.makeRoom(ctx, last.Size)
-	}
 	var p activate.Payload
 	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk
 		p, err = t.Module.Dump(ctx, t.Instance, dir, true)
 	} else {
-		err = withinRoom(ctx, dir, func() bool { return hasFiles(dir) }, func(ctx context.Context) (err error) {
-			p, err = t.Module.Dump(ctx, t.Instance, dir, false)
-			return err
-		})
+		p, err = d.dumpWithinBudget(ctx, s, t, dir)
 	}
 	if err != nil {
 		return Dumped{}, DumpError{err}
@@ -135,7 +131,7 @@ func (d *Store) Taken(component string) bool {
 // put stores a payload at a destination.
 func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to destination) (Dumped, error) {
 	r, final := t.Spec, users == Ended
-	known, knownFacts := knownRoots(s, r.CustodyKey())
+	known, _ := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
@@ -157,7 +153,19 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Pa
 		d.cfg.Objects.Settle(info.Root)
 		return Dumped{}, fmt.Errorf("the state of %s changed while it was saved, though its services were stopped or paused: another program writes to it", r.Service)
 	}
-	facts, err := d.putFacts(ctx, t, p.Facts, knownFacts, key, to.node)
+	out, err := d.describe(ctx, s, t, p, info, key, to.node)
+	if err != nil {
+		return Dumped{}, err
+	}
+	out.Live, out.Snapshot.Remote = live, to.remote
+	return d.deliver(ctx, out, outline)
+}
+
+// describe returns the snapshot of a payload whose files are stored, and puts its facts beside them.
+func (d *Store) describe(ctx context.Context, s *state.State, t Target, p activate.Payload, info snapshotstore.StateInfo, key *[32]byte, node string) (Dumped, error) {
+	r := t.Spec
+	_, known := knownRoots(s, r.CustodyKey())
+	facts, err := d.putFacts(ctx, t, p.Facts, known, key, node)
 	if err != nil {
 		return Dumped{}, err
 	}
@@ -165,12 +173,11 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Pa
 	if s.Version < state.VerificationVersion {
 		p.Server, p.Schema = "", ""
 	}
-	out := Dumped{Fresh: info.Stored, Live: live, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
+	return Dumped{Fresh: info.Stored, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
 		System: r.System, Service: r.Service, Container: r.Container, Type: r.Spec.Type, ID: info.Root.String(), Facts: facts,
 		Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Ownership: p.Ownership, Encrypted: key != nil,
-		Server: p.Server, Schema: p.Schema, Remote: to.remote,
-	}}
-	return d.deliver(ctx, out, outline)
+		Server: p.Server, Schema: p.Schema,
+	}}, nil
 }
 
 // putFacts stores what a module saw while dumping, and returns "" if that is nothing.

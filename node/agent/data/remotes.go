@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -60,47 +60,78 @@ func (d *Store) place(ctx context.Context, s *state.State, t Target, p activate.
 	if users == Still { // no time for a remote
 		return d.put(ctx, s, t, p, users, destination{remote: warm.snapshot.Remote, over: warm.outline})
 	}
-	here, far := destination{salvage: salvage}, destination{salvage: salvage}
-	if d.remotes != nil && d.cfg.Keys != nil {
-		far.remote = d.remotes.RemoteFor(component)
+	space, err := disk.SpaceAt(string(t.Stage))
+	if err != nil {
+		return Dumped{}, err
 	}
-	var growth int64
-	if nearlyStored := users == Ended && warm.snapshot.ID != "" && warm.outline == nil; far.remote != "" && !nearlyStored {
-		growth = d.crowding(ctx, s, t, p.Dir)
+	hurried := users == Ended && warm.outline == nil
+	remote, places := d.remoteFor(component), []budget.Place{budget.Store}
+	switch nearlyStored := hurried && warm.snapshot.ID != ""; {
+	case remote != "" && nearlyStored:
+		places = space.Disk().Places(0, hurried)
+	case remote != "":
+		places = space.Disk().Places(d.growth(ctx, s, component, space, p.Dir), hurried)
+	case users == Running && !space.Disk().Admits(d.growth(ctx, s, component, space, p.Dir)):
+		if err := d.roomForFiles(ctx, component, space, p.Dir); err != nil {
+			return Dumped{}, err
+		}
 	}
-	fits := disk.WithinBudget(string(t.Stage), growth) == nil
-	if quickerHere := users == Ended && warm.outline == nil && fits; growth == 0 || quickerHere {
-		out, err := d.putHere(ctx, s, t, p, users, here)
-		if !disk.IsFull(err) || far.remote == "" {
+	return d.tryPlaces(ctx, places, func(at budget.Place) (Dumped, error) {
+		if at == budget.Store {
+			return d.putHere(ctx, s, t, p, users, destination{salvage: salvage})
+		}
+		return d.put(ctx, s, t, p, users, destination{salvage: salvage, remote: remote})
+	})
+}
+
+// remoteFor returns "" if no remote can hold a component's snapshots.
+func (d *Store) remoteFor(component string) string {
+	if d.remotes == nil || d.cfg.Keys == nil {
+		return ""
+	}
+	return d.remotes.RemoteFor(component)
+}
+
+// tryPlaces goes on to the next place if the disk is full, or the remote fails.
+func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(budget.Place) (Dumped, error)) (Dumped, error) {
+	var here, there error = syscall.ENOSPC, nil
+	for _, at := range places {
+		switch out, err := put(at); {
+		case errors.As(err, new(RemoteError)):
+			there = err
+		case disk.IsFull(err) && at == budget.Store:
+			here = err
+			d.makeRoom(ctx, budget.Small) // frees what it has left
+		default:
 			return out, err
 		}
 	}
-	out, err := d.put(ctx, s, t, p, users, far)
-	if !errors.As(err, new(RemoteError)) {
-		return out, err
+	if there == nil {
+		return Dumped{}, withoutRemote(here)
 	}
-	if growth > 0 && fits {
-		return d.putHere(ctx, s, t, p, users, here)
-	}
-	return out, fmt.Errorf("its %s do not fit on the disk a second time (%w), and cannot go to %w", units.Bytes(out.Snapshot.Size), syscall.ENOSPC, err)
+	return Dumped{}, fmt.Errorf("its data do not fit on the disk a second time (%w), and cannot go to %w", here, there)
 }
 
-// crowding estimates by how much a snapshot of dir grows the store, if that leaves less than plan.Comfort. Else it returns 0.
-func (d *Store) crowding(ctx context.Context, s *state.State, t Target, dir string) int64 {
-	space, err := disk.SpaceAt(string(t.Stage))
-	spare := space.Free - plan.Comfort(space.Size)
-	if allWouldFit := space.Size-space.Free <= spare; err != nil || allWouldFit {
+func withoutRemote(full error) error {
+	return fmt.Errorf("%w; a snapshot needs no room if it can go to a remote on another disk", full)
+}
+
+// growth estimates by how much a snapshot of dir grows the store. It returns 0 where no directory could crowd the disk.
+func (d *Store) growth(ctx context.Context, s *state.State, component string, space disk.Space, dir string) int64 {
+	if !space.Disk().CrowdedBy(space.Size - space.Free) {
 		return 0
 	}
-	stored, _ := s.NewestSnapshot(t.Spec.CustodyKey(), func(x state.Snapshot) bool { return slices.Contains(x.Holders, d.cfg.Node) })
-	if growth := disk.Used(ctx, dir) - stored.Size; growth > max(spare, smallDump) {
-		return growth
-	}
-	return 0
+	stored, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return slices.Contains(x.Holders, d.cfg.Node) })
+	return disk.Used(ctx, dir) - stored.Size
 }
 
 // RemoteError is a failure of a remote, or of the leader on the way to it. It says nothing about the data.
 type RemoteError struct{ error }
+
+// Is lets a caller see that the remote has lost an object, but does not let a full remote pass for a full disk.
+func (e RemoteError) Is(target error) bool {
+	return target == snapshotstore.ErrMissing && errors.Is(e.error, target)
+}
 
 // blameRemote makes the failure of a source a RemoteError, and says where a missing object should have been.
 func (d *Store) blameRemote(snap state.Snapshot, err error) error {
@@ -220,12 +251,17 @@ func (d *Store) compareAsStream(ctx context.Context, snap state.Snapshot) error 
 // Hold keeps in the store what is fetched from now on, until release.
 func (d *Store) Hold() (release func()) { return d.cfg.Objects.Hold().Release }
 
-// FetchCopy is Fetch for a node that is to be a holder. It does not download from a remote, again and again, what cannot fit.
+// FetchCopy is Fetch for a node that is to be a holder, within the disk's budget.
 func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
-	if snap.Remote != "" && !d.holdsAny(s, snap) {
-		if err := disk.WithinBudget(dataDir, snap.Size); err != nil {
-			return err
-		}
+	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // Fetch meets that error too
+		return d.Fetch(ctx, s, snap)
 	}
-	return d.Fetch(ctx, s, snap)
+	need := snap.Stored
+	if snap.Remote != "" && !d.holdsAny(s, snap) { // each try in vain would be paid for
+		need = snap.Size
+	}
+	if err := d.admit(ctx, dataDir, need); err != nil {
+		return err
+	}
+	return withinBudget(ctx, dataDir, nil, func(ctx context.Context) error { return d.Fetch(ctx, s, snap) })
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
@@ -19,7 +18,6 @@ const (
 	// A scratch server needs room for itself and its log, and for tables and indexes of about serverGrowth times their dump.
 	serverRoom   = 300 << 20
 	serverGrowth = 2
-	spaceEvery   = 250 * time.Millisecond
 )
 
 // TestRestore restores a snapshot into a scratch target, all of whose files lie in its stage. An error is the snapshot's
@@ -50,10 +48,7 @@ func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) e
 	if err := roomForTest(s, need); err != nil {
 		return activate.Untried(err)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go watchSpace(ctx, s, cancel)
-	err := test(ctx)
+	err := withinBudget(ctx, string(s), nil, test)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -124,20 +119,4 @@ func roomForTest(stage Stage, need int64) error {
 		return fmt.Errorf("no room for a scratch instance in %s: %w", stage, err)
 	}
 	return nil
-}
-
-// watchSpace ends a test restore before it fills the disk, since the room that it needs is only estimated.
-func watchSpace(ctx context.Context, stage Stage, cancel context.CancelCauseFunc) {
-	t := time.NewTicker(spaceEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
-		if err := roomForTest(stage, 0); disk.IsFull(err) {
-			cancel(err)
-		}
-	}
 }

@@ -36,6 +36,9 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 		return state.Snapshot{}, err
 	}
 	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
+		if staysThere := len(snap.Holders) == 0 && snap.System == req.System && plan.GrowsOnRemote(s, snap); staysThere {
+			return snap, nil
+		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
 		if snap.Remote = ""; err == nil { // it is here now
 			return snap, nil

@@ -1,0 +1,105 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	databaseDisk = 640 << 20
+	// addScans makes 32 MiB that do not compress.
+	addScans = `CREATE TABLE scan AS SELECT i, string_agg(sha512(int4send(i * 1024 + j)), '') AS image FROM generate_series(1, 512) i, generate_series(1, 1024) j GROUP BY i`
+	sumScans = `SELECT md5(string_agg(md5(image), '' ORDER BY i)) FROM scan`
+)
+
+// leaveFree grows or shrinks a file until so many percent of a node's disk are free.
+func leaveFree(t *testing.T, n *Node, percent int64) {
+	t.Helper()
+	f, err := os.OpenFile(filepath.Join(n.DataDir(), "ballast"), os.O_RDWR|os.O_CREATE, 0o600)
+	var fs syscall.Statfs_t
+	succeeded(t, err, syscall.Statfs(n.DataDir(), &fs))
+	defer f.Close()
+	was, err := f.Stat()
+	succeeded(t, err)
+	size := max(was.Size()+(int64(fs.Bavail)-int64(fs.Blocks)*percent/100)*fs.Bsize, 1)
+	succeeded(t, f.Truncate(size), syscall.Fallocate(int(f.Fd()), 0, 0, size))
+}
+
+// streamedSnapshot takes a snapshot on a disk that has no room for it.
+func streamedSnapshot(t *testing.T, n *Node, service string) api.Snapshot {
+	t.Helper()
+	leaveFree(t, n, 11)
+	deployed(t, cli(t, n, "snapshot", service))
+	all, err := n.API().Snapshots(t.Context(), "", service)
+	if succeeded(t, err); all[0].Remote == "" || len(all[0].Holders) > 0 {
+		t.Fatalf("it was not streamed: %+v", all[0])
+	}
+	return all[0]
+}
+
+func TestDatabaseStreamsToARemote_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	n := real(t, 1, WithDisk(databaseDisk)).Node(0)
+	baseBackupEvery := func(every string) {
+		deployed(t, n.DeployDir(carriedModel(t, carrierService(fmt.Sprintf("state { every = %q }", every))+carriedClient)))
+	}
+	baseBackupEvery("24h")
+	scans, err := clientSQL(t, n, addScans+";"+sumScans)
+	succeeded(t, err)
+	restores := func(items int, what ...string) {
+		t.Helper()
+		deployed(t, cli(t, n, append([]string{"restore", "--yes"}, what...)...))
+		addItem(t, n, items)
+		if got, err := clientSQL(t, n, sumScans); got != scans {
+			t.Fatalf("the scans have the sum %q, not %q: %v", got, scans, err)
+		}
+	}
+	deployed(t, cli(t, n, "snapshot", "postgres"))
+	Await(t, "an empty spool", smokeTimeout, func() error {
+		return n.Exec(t.Context(), "/bin/sh", "-c", `! ls "$0"/state/default/postgres@postgresql/spool/*`, nodeDir+"/data").Failure()
+	})
+	leaveFree(t, n, 11)
+	says(t, cli(t, n, "snapshot", "db"), 1, "a remote on another disk")
+
+	site := &photoSite{t: t, n: n}
+	site.addBucket(n)
+	dump := streamedSnapshot(t, n, "db")
+	streamedSnapshot(t, n, "postgres") // the chain leaves the disk, and goes on
+
+	began := time.Now()
+	baseBackupEvery("10s")
+	Await(t, "a streamed base backup", 2*smokeTimeout, func() error {
+		leaveFree(t, n, 13)
+		all, err := n.API().Snapshots(t.Context(), "", "postgres")
+		if err == nil && (all[0].CoversFrom.Before(began) || all[0].Remote == "") {
+			err = fmt.Errorf("the newest is %+v", all[0])
+		}
+		return err
+	})
+	baseBackupEvery("24h")
+	streamedSnapshot(t, n, "postgres")
+
+	// WAL waits while the remote is away.
+	leaveFree(t, n, 100)
+	site.bucket.Set(remotetest.WrongLogin())
+	addItem(t, n, 1000)
+	at := timeBefore(t, n, "TRUNCATE item, scan")
+	says(t, cli(t, n, "snapshot", "postgres"), 1, "remote far")
+	site.bucket.Set(nil)
+	deployed(t, cli(t, n, "backup", "run"))
+	if events := cli(t, n, "events", "--tail", "1000").Stdout; strings.Contains(events, "cannot be continued") {
+		t.Errorf("the archive has a gap:\n%s", events)
+	}
+	restores(1001, "postgres", "--at", at)
+	restores(1000, fmt.Sprint("db@", dump.Generation))
+}
