@@ -147,7 +147,7 @@ func TestHungFormerPrimaryFreesItsClients(t *testing.T) {
 	soak.Only(t)
 	Require(t)
 	t.Parallel()
-	l := startFailoverLab(t, failoverSetup{nodes: 3, replicas: 1})
+	l := startFailoverLab(t, failoverSetup{nodes: 3, replicas: 1}, WithoutInvariants()) // a killed server leaves its socket until the next start
 	former, heir, spare := l.primary, l.replicas[0], l.bystanders()[0]
 	l.c.Partition([]*Node{former}, l.except(former))
 	deployed(t, former.Exec(t.Context(), "/bin/sh", "-c", "pkill -STOP -f '^postgres: .*db~writer'"))
