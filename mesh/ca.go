@@ -20,13 +20,15 @@ const (
 	// LeafLife is the default lifetime of a node's certificate. A certificate is renewed after half of its lifetime.
 	LeafLife = 7 * 24 * time.Hour
 
-	caLife    = 10 * 365 * 24 * time.Hour
 	clockSlop = time.Hour // how far behind a peer's clock may be
 	uriScheme = "isonomia"
 	dnsSuffix = ".node.isonomia"
 )
 
-// CA is the cluster's certificate authority (P-256, 10 years). Any holder of Key can issue member certificates.
+// noExpiry is the date by which RFC 5280 means "never".
+var noExpiry = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+
+// CA is the cluster's certificate authority (P-256). It does not expire. Any holder of Key can issue member certificates.
 type CA struct {
 	Cert *x509.Certificate
 	Key  *ecdsa.PrivateKey
@@ -38,10 +40,9 @@ func NewCA(name string) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make CA %q: %w", name, err)
 	}
-	now := time.Now()
 	t := &x509.Certificate{
 		SerialNumber: newSerial(), Subject: pkix.Name{CommonName: name},
-		NotBefore: now.Add(-clockSlop), NotAfter: now.Add(caLife),
+		NotBefore: time.Unix(0, 0), NotAfter: noExpiry,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -114,7 +115,7 @@ func leafTemplate(name string, now time.Time, life time.Duration) *x509.Certific
 }
 
 // VerifyNode checks that leaf is a valid member certificate, signed by one of cas, and returns the node's id. The
-// certificate must name the node that its key belongs to. If now is zero, expiry is not checked.
+// certificate must name the node that its key belongs to. If now is zero, expiry is not checked. That of a CA never is.
 func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) (id string, err error) {
 	pub, ok := leaf.PublicKey.(ed25519.PublicKey)
 	if !ok {
@@ -126,7 +127,7 @@ func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) 
 	}
 	pool := x509.NewCertPool()
 	for _, c := range cas {
-		pool.AddCert(c)
+		pool.AddCert(trustAnchor(c, now))
 	}
 	_, err = leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: x509.NewCertPool(), CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
@@ -139,6 +140,14 @@ func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) 
 		}
 	}
 	return "", fmt.Errorf("verify certificate of %q: it names another node", id)
+}
+
+// trustAnchor returns a CA's certificate as valid now. Earlier releases gave it ten years from the founder's clock, right or
+// wrong. Signing its key anew would prove nothing more, and would change the fingerprint that tokens and logins have pinned.
+func trustAnchor(ca *x509.Certificate, now time.Time) *x509.Certificate {
+	anchor := *ca
+	anchor.NotBefore, anchor.NotAfter = now, now
+	return &anchor
 }
 
 // IsManager reports whether a certificate that VerifyNode accepts is a manager's: it has the URI isonomia://manager/<id>.
