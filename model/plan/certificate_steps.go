@@ -97,8 +97,16 @@ func (k CertificateCase) due() bool {
 
 // signedInTheFuture reports whether the cluster has signed its certificate by a clock that was ahead. A CA has a clock of its own.
 func (k CertificateCase) signedInTheFuture() bool {
-	hasNoClock := k.Now.Year() < firstYear
-	return k.Have.Issued.Source == state.FromLocalCA && k.Now.Before(k.Have.Issued.NotBefore) && !hasNoClock
+	return k.Have.Issued.Source == state.FromLocalCA && ClockWasAhead(k.Have.Issued.NotBefore, k.Now)
+}
+
+// ClockWasAhead reports whether a time that should have passed is still to come, on a machine that has a clock.
+func ClockWasAhead(past, now time.Time) bool { return now.Before(past) && now.Year() >= firstYear }
+
+// RootIsDue reports whether the local CA's root must be signed anew. Clients get years to fetch it before theirs ends.
+func RootIsDue(notBefore, notAfter, now time.Time) bool {
+	const noticeYears = 10
+	return ClockWasAhead(notBefore, now) || now.AddDate(noticeYears, 0, 0).After(notAfter)
 }
 
 // NextAttempt returns when to try for a new certificate; zero = not before a person acts.
@@ -146,7 +154,7 @@ func (k CertificateCase) Tidied() state.Certificate {
 	if binding := c.Failure.Origin == k.Need.Origin && c.Failure.RetryAfter.After(k.Now); c.Failure.Inputs != k.Need.Inputs && !binding {
 		c.Failure = state.CertificateFailure{}
 	}
-	fromTheFuture := func(t time.Time) bool { return t.Sub(k.Now) > 2*maxRetryAfter && k.Now.Year() >= firstYear } // no pause is that long
+	fromTheFuture := func(t time.Time) bool { return ClockWasAhead(t.Add(-2*maxRetryAfter), k.Now) } // no pause is that long
 	if fromTheFuture(c.Failure.RetryAt) || fromTheFuture(c.Failure.RetryAfter) {
 		c.Failure, c.Refusals, c.Requested = state.CertificateFailure{}, nil, true
 	}

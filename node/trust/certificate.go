@@ -13,19 +13,20 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Renew replaces this node's certificate when half of its life is over, or the cluster has a new CA, until ctx ends.
+// Renew replaces this node's certificate when that is due, or the cluster has a new CA, until ctx ends.
 func (u *Upkeep) Renew(ctx context.Context) error {
 	changed, stop := u.cfg.Replica.Watch()
 	defer stop()
 	pause := renewSoon
 	for ctx.Err() == nil {
-		f := u.cfg.Cluster.Get()
-		due, err := renewalDue(f.Leaf)
+		f, now := u.cfg.Cluster.Get(), time.Now()
+		due, err := renewalDue(f.Leaf, now)
 		ca := u.cfg.Replica.State().Cluster.CA
-		if now := time.Now(); err == nil && now.Before(due) && (len(ca) == 0 || bytes.Equal(ca, f.CA)) && u.rightRole(f.Leaf) {
+		if err == nil && now.Before(due) && (len(ca) == 0 || bytes.Equal(ca, f.CA)) && u.rightRole(f.Leaf) {
 			wait.For(ctx, renewRest)
 			wait.Until(ctx, now.Add(min(due.Sub(now), renewLook)), changed)
 			continue
@@ -54,7 +55,7 @@ const (
 	renewRest = 100 * time.Millisecond // between two looks while State changes: each parses the certificate
 	renewSoon = time.Second            // after the first failure: a node that starts knows no leader yet
 	renewLate = 30 * time.Second       // at the most
-	renewLook = 10 * time.Minute       // timers stop while a machine is suspended, certificates go on expiring
+	renewLook = time.Minute            // timers notice neither a suspended machine nor a clock that is set
 )
 
 func (u *Upkeep) renew(ctx context.Context) error {
@@ -64,14 +65,25 @@ func (u *Upkeep) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return u.cfg.Cluster.certified(leaf, u.cfg.Replica.State().Cluster.CA)
+	if err := u.cfg.Cluster.certified(leaf, u.cfg.Replica.State().Cluster.CA); err != nil {
+		return err
+	}
+	now := time.Now()
+	due, err := renewalDue(leaf, now)
+	if err == nil && !now.Before(due) { // or Renew would ask again without a pause
+		return errors.New("half of the new one's life is over already: compare this node's clock with the leader's")
+	}
+	return err
 }
 
-// renewalDue is when a certificate is to be renewed: at half of its life.
-func renewalDue(der []byte) (time.Time, error) {
+// renewalDue is when a certificate is to be renewed: at half of its life, or now if that has not begun.
+func renewalDue(der []byte, now time.Time) (time.Time, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("read the certificate: %w", err)
+	}
+	if plan.ClockWasAhead(c.NotBefore, now) {
+		return now, nil
 	}
 	return c.NotBefore.Add(c.NotAfter.Sub(c.NotBefore) / 2), nil
 }

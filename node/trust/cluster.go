@@ -116,7 +116,7 @@ func (f File) check() error {
 	if len(f.GossipKeys) == 0 || slices.ContainsFunc(f.GossipKeys, func(k []byte) bool { return len(k) != gossipKeySize }) {
 		return errors.New("its gossip keys are missing or incomplete")
 	}
-	if _, err := renewalDue(f.Leaf); err != nil {
+	if _, err := renewalDue(f.Leaf, time.Now()); err != nil {
 		return err
 	}
 	return nil

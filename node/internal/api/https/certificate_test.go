@@ -115,3 +115,18 @@ func TestBadSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestFoundedUnderAClockThatWasAhead(t *testing.T) {
+	t.Parallel()
+	l := certified(t, "m1")
+	l.State().Cluster.Created = time.Now().AddDate(1, 0, 0)
+	ca, err := l.Sign(t.Context(), Request{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(ca.Managers))
+	if _, err := l.cert.Load().Leaf.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
+		t.Error(err)
+	}
+}

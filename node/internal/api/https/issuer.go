@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -85,7 +86,7 @@ func (i Issuer) SignHere(node string, req Request) (Answer, error) {
 	}
 	var answer Answer
 	for role, text := range map[string]*string{state.RoleManager: &answer.Managers, state.RoleWorker: &answer.Workers} {
-		ca, err := deriveAuthority(keys[0], s.Cluster, role)
+		ca, err := deriveAuthority(keys[0], s.Cluster, role, time.Now())
 		if n := s.Nodes.At(node); err == nil && n.Role() == role && req.Key != nil {
 			answer.Leaf, err = ca.sign(n.Name, req, time.Now())
 		}
@@ -108,7 +109,7 @@ func authorityName(c state.Cluster, role string) string {
 }
 
 // deriveAuthority gives the same bytes on every node. Users have stored them, so the derivation must never change.
-func deriveAuthority(secret []byte, c state.Cluster, role string) (ca authority, err error) {
+func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time) (ca authority, err error) {
 	scalar, err := hkdf.Key(sha256.New, secret, nil, "isonomia https ca "+role, sha256.Size)
 	if err != nil {
 		return ca, err
@@ -122,6 +123,9 @@ func deriveAuthority(secret []byte, c state.Cluster, role string) (ca authority,
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
 		NotBefore: c.Created.Add(-backdate), NotAfter: c.Created.UTC().AddDate(authorityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	if plan.ClockWasAhead(template.NotBefore, now) { // no client accepts the usual one yet; name and key are the same
+		template.NotBefore, template.SerialNumber = time.Unix(0, 0), big.NewInt(2)
+	}
 	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // without randomness: RFC 6979
 	if err == nil {
 		ca.cert, err = x509.ParseCertificate(der)

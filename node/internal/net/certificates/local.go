@@ -10,13 +10,19 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const (
-	localRootYears = 30
-	localLeafDays  = 90
-	longestLeaf    = 825 * 24 * time.Hour // that Apple's clients accept
-	backdated      = time.Hour            // for clients whose clocks are behind
+	localLeafDays = 90
+	longestLeaf   = 825 * 24 * time.Hour // that Apple's clients accept
+	backdated     = time.Hour            // for clients whose clocks are behind
+)
+
+// A root is valid whatever the clock shows that signs it. RFC 5280 means "never" by this end.
+var (
+	rootBegins = time.Unix(0, 0)
+	rootEnds   = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
 func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, err error) {
@@ -50,22 +56,45 @@ func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, 
 func (m *Manager) localCA(ctx context.Context) (state.LocalCA, *ecdsa.PrivateKey, error) {
 	m.signing.Lock()
 	defer m.signing.Unlock()
-	s, now := m.cfg.Known(), time.Now()
-	ca := s.Cluster.Issuers.Local
+	ca := m.cfg.Known().Cluster.Issuers.Local
 	keys, err := m.keyring().Ready()
-	if key := openKey(keys, ca.Key, forLocalCA); key != nil || err != nil {
+	if err != nil {
+		return ca, nil, err
+	}
+	key := openKey(keys, ca.Key, forLocalCA)
+	if key != nil {
+		ca, err = m.renewRoot(ctx, ca, key)
 		return ca, key, err
 	}
-	key, box, err := m.newKey(forLocalCA)
-	if err != nil {
+	if key, ca.Key, err = m.newKey(forLocalCA); err != nil {
 		return ca, nil, err
 	}
-	root := &x509.Certificate{Subject: pkix.Name{CommonName: "Isonomia local CA " + rand.Text()[:6]}, NotBefore: now.Add(-backdated),
-		NotAfter: now.AddDate(localRootYears, 0, 0), IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
+	ca, err = m.signRoot(ctx, ca, key, &x509.Certificate{Subject: pkix.Name{CommonName: "Isonomia local CA " + rand.Text()[:6]}})
+	return ca, key, err
+}
+
+// renewRoot signs the root of an earlier release anew, if that is due. Name and key stay, so clients may have either root.
+func (m *Manager) renewRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey) (state.LocalCA, error) {
+	old, err := leafOf(ca.Root)
+	if err != nil || !plan.RootIsDue(old.NotBefore, old.NotAfter, time.Now()) {
+		return ca, err
+	}
+	if ca, err = m.signRoot(ctx, ca, key, old); err != nil {
+		return ca, err
+	}
+	m.cfg.Emit(api.Event{Kind: api.EventCertificate, Message: "the root of the local CA is renewed. Clients accept the former one only from " +
+		stamp(old.NotBefore) + " to " + stamp(old.NotAfter) + "; give them the output of isonomia certificates root"})
+	return ca, nil
+}
+
+// signRoot records a root that is named like another certificate.
+func (m *Manager) signRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey, like *x509.Certificate) (state.LocalCA, error) {
+	root := &x509.Certificate{Subject: like.Subject, SubjectKeyId: like.SubjectKeyId, NotBefore: rootBegins, NotAfter: rootEnds,
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
 	if err != nil {
-		return ca, nil, err
+		return ca, err
 	}
-	ca.Root, ca.Key = chainPEM(der), box
-	return ca, key, m.propose(ctx, state.SetIssuers{Local: &ca})
+	ca.Root = chainPEM(der)
+	return ca, m.propose(ctx, state.SetIssuers{Local: &ca})
 }
