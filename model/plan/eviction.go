@@ -125,3 +125,22 @@ func isRecent(s *state.State, in *state.Intent) bool {
 	settled, _ := s.Intent(in.System, sys.Settled)
 	return in.Number == sys.Intent || in.Number == sys.Settled || in.Number == settled.Parent
 }
+
+// ReturningPackages returns the packages that a rollback needs again, and that may have given way meanwhile.
+func ReturningPackages(s *state.State, rollback Plan, target state.Intent) []string {
+	if !target.Evictable {
+		return nil
+	}
+	needed := map[string]bool{}
+	for _, added := range rollback.Added {
+		for _, tree := range added.Spec.Packages() {
+			needed[tree] = true
+		}
+	}
+	for _, r := range s.Instances.Refs("") {
+		for _, tree := range r.Spec.Packages() {
+			delete(needed, tree)
+		}
+	}
+	return state.SortedKeys(needed)
+}

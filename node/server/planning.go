@@ -37,6 +37,9 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	u, err := planChange(s, req, schemas)
+	if err == nil && req.Kind == state.KindRollback {
+		err = n.checkEvicted(ctx, s, &u)
+	}
 	if err == nil {
 		err = n.checkVolumes(r.Context(), s, req, &u.plan)
 	}

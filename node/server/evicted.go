@@ -1,0 +1,29 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// checkEvicted refuses a rollback whose packages have given way on all nodes. If a node is only slow to say so, it warns.
+func (n *deploys) checkEvicted(ctx context.Context, s *state.State, u *change) error {
+	target, _ := s.Intent(u.plan.System, u.draft.Target)
+	lacking, silent := n.content.Lacking(ctx, plan.ReturningPackages(s, u.plan, target))
+	if len(lacking) == 0 {
+		return nil
+	}
+	services := slices.DeleteFunc(state.SortedKeys(target.Packages), func(name string) bool { return !slices.Contains(lacking, target.Packages[name]) })
+	what := fmt.Sprintf("the package or image that %s had in generation %d", strings.Join(services, ", "), target.Last)
+	if len(silent) > 0 {
+		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s is on no node that answers; unless %s has it, deploy that version again", what, strings.Join(silent, " or ")))
+		return nil
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: what + " is on no node that is up: old ones are evicted when a disk fills",
+		Hint: "Nothing was stopped. Deploy that version again, or choose a later generation from isonomia history."}
+}
