@@ -91,6 +91,11 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	if err != nil {
 		return err
 	}
+	if generation == 0 {
+		for _, reason := range backup.PassedOver(snap) {
+			c.warn(oneLine(fmt.Sprintf("taking snapshot %d of %s: %s", snap.Generation, snap.Service, reason)))
+		}
+	}
 	path, err := filepath.Abs(cmp.Or(archive, strings.Join(args[1:], ""), fmt.Sprintf("%s-%d", snap.Service, snap.Generation)))
 	if err != nil {
 		return err

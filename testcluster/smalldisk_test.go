@@ -260,6 +260,7 @@ func TestHistoryGivesWay_Long(t *testing.T) {
 			"services.hcl": "service \"app\" {\n type = \"package\"\n package = \"app\"\n}"}, nil), "--system", "app"))
 	}
 	says(t, cli(t, n, "events", "--tail", "1000"), 0, "snapshot 1 is now kept on remote far", "the package of generation 1 is deleted")
+	says(t, cli(t, n, "rollback", "--system", "app", "--to", "1", "--yes"), 1, "app had in generation 1 is on no node", "Deploy that version again")
 	deployed(t, cli(t, n, "rollback", "--system", "app", "--yes"))
 
 	n.Restart()
@@ -271,4 +272,30 @@ func TestHistoryGivesWay_Long(t *testing.T) {
 	if list := cli(t, n, "snapshots").Stdout; strings.Contains(list, "remote far") {
 		t.Errorf("a remote that is gone holds snapshots:\n%s", list)
 	}
+}
+
+// The only copy of a streamed snapshot rots, so the next backup has the one before.
+func TestFetchWarnsOfALostSnapshot_Long(t *testing.T) {
+	n := real(t, 1, WithDisk(smallDisk/2)).Node(0)
+	s := &photoSite{t: t, n: n, below: "state/default/photos", key: filepath.Join(t.TempDir(), "key")}
+	deployed(t, n.DeployDir(photoProgram(t, "1")))
+	deployed(t, cli(t, n, "recovery-key", s.key))
+	drillRemote(t, n)
+	s.write(mostPhotos / 3)
+	deployed(t, cli(t, n, "backup", "run"))
+	far := filepath.Join(n.c.bin, "far")
+	packs, _ := filepath.Glob(filepath.Join(far, "packs", "*"))
+	for _, path := range packs {
+		if data, _ := os.ReadFile(path); len(data) > photoBytes {
+			data[photoBytes/2]++
+			succeeded(t, os.WriteFile(path, data, 0o600))
+		}
+	}
+	says(t, cli(t, n, "backup", "check", "--read-data"), 1, "damaged")
+	var fetched Result
+	Await(t, "a backup without it", smokeTimeout, func() error {
+		fetched = cli(t, n, "backup", "fetch", "photos", filepath.Join(t.TempDir(), "out"), "--from", "file://"+far, "--recovery-key-file", s.key)
+		return fetched.Failure()
+	})
+	says(t, fetched, 0, "warning: taking snapshot", "the backup lacks the newer snapshot")
 }

@@ -178,11 +178,7 @@ func (c *recoverer) describeData(r state.RecoveredState) {
 		return
 	}
 	s.Snapshot = &r.Snapshots[len(r.Snapshots)-1]
-	for _, x := range c.Snapshots {
-		if x.System == c.System && x.Service == name && x.Bad() && x.Generation >= s.Snapshot.Generation {
-			s.note("snapshot %d failed its verification: %s", x.Generation, x.Verification.Reason)
-		}
-	}
+	s.Notes = append(s.Notes, PassedOver(c.Old, c.Snapshots, *s.Snapshot)...)
 }
 
 // halts returns the services that were stopped or have no sound data, with their dependents.

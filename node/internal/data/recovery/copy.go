@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
@@ -90,6 +91,11 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component st
 		return snap, err
 	}
 	snap.Why = ", from backup " + src.backup.ID
+	if req.Generation == 0 {
+		for _, reason := range plan.PassedOver(src.state, src.backup.Snapshots, snap) {
+			snap.Why += fmt.Sprintf("; %.120s", reason)
+		}
+	}
 	own := r.cfg.Vault.All(to.CustodyKey())
 	needsRecoding := component != to.CustodyKey() || slices.ContainsFunc(src.reader.SnapshotKeys(src.state, component), func(k [32]byte) bool { return !slices.Contains(own, k) })
 	if name := r.leavesOn(src, snap, snap.Size); name != "" && !needsRecoding {

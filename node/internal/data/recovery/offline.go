@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -62,6 +63,11 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 	}
 	return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s has %s", where, strings.Join(components, " and ")),
 		Hint: "Say which, with --system or as SERVICE/TYPE."}
+}
+
+// PassedOver says why the snapshot that Find has chosen is not the newest that the cluster had.
+func (o *Offline) PassedOver(best api.BackedUpSnapshot) []string {
+	return plan.PassedOver(o.src.state, o.src.backup.Snapshots, state.Snapshot{System: best.System, Service: best.Service, Container: best.Type, Generation: best.Generation})
 }
 
 // Export writes a snapshot as a tar archive, once all of it has arrived in the directory scratch. progress may be nil.
