@@ -39,14 +39,6 @@ func (n *Server) Depot() backup.Depot {
 	return backup.Depot{Manager: n.backups, Cluster: n.nodes, Dir: n.cfg.Dir}
 }
 
-func (n *Server) lendDeposited(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
-	frames, err := n.backups.Lend(ctx, access.Node(ctx), q)
-	if err == nil {
-		_, _ = w.Write(frames) // a stream that broke off lacks its end frame
-	}
-	return err
-}
-
 func (n *Server) roundTrips() map[string]time.Duration {
 	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
 	for id, node := range n.fsm.State().Nodes.Refs("") {

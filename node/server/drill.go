@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"io"
 	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -64,15 +63,5 @@ func (n *Server) obeyDrill(ctx context.Context, w http.ResponseWriter, order dri
 	out := newLines(w)
 	report := n.drills.Obey(ctx, access.Node(ctx), order, func(m drill.Message) { _ = out.send(m) })
 	_ = out.send(drill.Message{Report: &report})
-	return nil
-}
-
-func (n *Server) lendObjects(ctx context.Context, w http.ResponseWriter, req drill.ObjectsRequest) error {
-	frames, err := n.drills.Lend(ctx, access.Node(ctx), req)
-	if err != nil {
-		return err
-	}
-	defer frames.Close()
-	_, _ = io.Copy(w, frames) // a stream that broke off lacks its end frame
 	return nil
 }

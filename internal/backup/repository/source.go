@@ -3,7 +3,6 @@ package repository
 import (
 	"context"
 	"io"
-	"iter"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -15,48 +14,66 @@ const fetchLanes = 3
 // Source provides the objects of a scope. It may be silent for long, so use it with FetchOptions.Patient. If a pack
 // fails, the stream ends with an error that names the pack.
 func (r *Repository) Source(scope Scope) snapshotstore.Source {
-	return source{r, scope, func(error) {}}
+	return r.source(scope, func(error) {})
 }
 
-type source struct {
-	r      *Repository
-	scope  Scope
-	failed func(error)
+func (r *Repository) source(scope Scope, failed func(error)) snapshotstore.Source {
+	return Sender{Name: "remote", Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
+		return r.Send(ctx, w, scope, ids, func(err error) error {
+			failed(err)
+			return err
+		})
+	}}
 }
 
-func (source) String() string { return "remote" }
+// Send writes objects as a stream of frames. A failure of the remote goes through judge. If that returns nil, the
+// objects that could not be read are sent as missing.
+func (r *Repository) Send(ctx context.Context, w io.Writer, scope Scope, ids []snapshotstore.ID, judge func(error) error) error {
+	return snapshotstore.WriteFrames(w, func(yield func(snapshotstore.Frame, error) bool) {
+		open, sent := true, set[snapshotstore.ID]{}
+		_, err := r.readByID(ctx, scope, ids, func(o object) error {
+			if open = open && yield(snapshotstore.Frame{ID: o.id, Stored: o.stored}, nil); !open {
+				return io.ErrClosedPipe
+			}
+			sent[o.id] = true
+			return nil
+		})
+		if !open {
+			return
+		}
+		if err != nil && ctx.Err() == nil {
+			err = judge(err)
+		}
+		if err != nil {
+			yield(snapshotstore.Frame{}, err)
+			return
+		}
+		for _, id := range ids {
+			if sent.add(id) && !yield(snapshotstore.Frame{ID: id}, nil) {
+				return
+			}
+		}
+	})
+}
 
-func (s source) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
+// Sender is a source whose frames a function writes. The error of that function ends the stream.
+type Sender struct {
+	Name string
+	Send func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error
+}
+
+func (s Sender) String() string { return s.Name }
+
+// Objects implements snapshotstore.Source.
+func (s Sender) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { in.CloseWithError(ctx.Err()) })
 	go func() {
 		defer cancel()
-		in.CloseWithError(snapshotstore.WriteFrames(in, s.frames(ctx, ids)))
+		in.CloseWithError(s.Send(ctx, in, ids))
 	}()
 	return stream{out, cancel}, nil
-}
-
-func (s source) frames(ctx context.Context, ids []snapshotstore.ID) iter.Seq2[snapshotstore.Frame, error] {
-	return func(yield func(snapshotstore.Frame, error) bool) {
-		open := true
-		absent, err := s.r.readByID(ctx, s.scope, ids, func(o object) error {
-			if open = open && yield(snapshotstore.Frame{ID: o.id, Stored: o.stored}, nil); !open {
-				return io.ErrClosedPipe
-			}
-			return nil
-		})
-		if err != nil && open {
-			if ctx.Err() == nil {
-				s.failed(err)
-			}
-			yield(snapshotstore.Frame{}, err)
-			return
-		}
-		for _, id := range absent {
-			open = open && yield(snapshotstore.Frame{ID: id}, nil)
-		}
-	}
 }
 
 // stream ends the requests behind it when it is closed.
@@ -75,7 +92,7 @@ func (r *Repository) Fetch(ctx context.Context, store *snapshotstore.Store, scop
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	opts.Patient, opts.Authenticated = true, true
-	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{source{r, scope, fail}}, fetchLanes), opts)
+	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{r.source(scope, fail)}, fetchLanes), opts)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -1,10 +1,8 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // The leader's end of a Depot.
@@ -24,7 +21,6 @@ const (
 	claimLook     = 20 * time.Millisecond
 	// streamedLasts covers the way of a deposited snapshot into State.
 	streamedLasts = plan.BackupEvery
-	maxLent       = 256 // objects of one request
 	// How long a pack that was read back counts as sound, when local data go on the strength of it.
 	evictionTrusts = 7 * plan.BackupEvery
 	lastCopyTrusts = 6 * time.Hour
@@ -50,10 +46,14 @@ func (m *Manager) withRemote(ctx context.Context, name string, f func(context.Co
 	return f(ctx, w, r)
 }
 
+func mayRead(s *state.State, node, component string) bool {
+	return s.Nodes.At(node).Server || s.Keys.At(component).ReadBy(node)
+}
+
 // admit returns the newest State if a node may deal with the snapshots of a component.
 func (m *Manager) admit(ctx context.Context, node, component string) (*state.State, error) {
 	s, err := m.cfg.Replica.Read(ctx)
-	if err == nil && !s.Nodes.At(node).Server && !s.Keys.At(component).ReadBy(node) {
+	if err == nil && !mayRead(s, node, component) {
 		return nil, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s never had the data of %.80q", s.NodeName(node), component)}
 	}
 	return s, err
@@ -180,54 +180,4 @@ func (w *worker) writeOff(ctx context.Context, keys []string) error {
 		w.emit(api.EventBackup, "it no longer counts as the holder of %s", count(len(some), "damaged snapshot"))
 	}
 	return nil
-}
-
-// Lend returns the frames of objects on a remote. If some are damaged, it calls all missing, which tells damage from an outage.
-func (m *Manager) Lend(ctx context.Context, node string, q ObjectsRequest) ([]byte, error) {
-	if _, err := m.admit(ctx, node, q.Component); err != nil {
-		return nil, err
-	}
-	if len(q.IDs) > maxLent {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d objects at once", maxLent)}
-	}
-	return m.lend(ctx, q)
-}
-
-// otherRemote is a remote that holds a snapshot, as a source for the backups on another.
-type otherRemote struct {
-	*Manager
-	request ObjectsRequest
-}
-
-func (o otherRemote) String() string { return plan.RemoteLabel(o.request.Remote) }
-
-func (o otherRemote) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
-	o.request.IDs = ids
-	frames, err := o.lend(ctx, o.request)
-	return io.NopCloser(bytes.NewReader(frames)), err
-}
-
-func (m *Manager) lend(ctx context.Context, q ObjectsRequest) ([]byte, error) {
-	var out bytes.Buffer
-	err := m.withRemote(ctx, q.Remote, func(ctx context.Context, _ *worker, r *Reader) error {
-		frames, err := r.Source(ScopeOf(q.Component)).Objects(ctx, q.IDs)
-		if err != nil {
-			return err
-		}
-		defer frames.Close()
-		_, err = io.Copy(&out, frames)
-		return err
-	})
-	if unreadable(err) && !remoteFails(err) {
-		m.cfg.Log.Warn("reading a snapshot from a remote", "remote", q.Remote, "of", q.Component, "err", err)
-		out.Reset()
-		err = snapshotstore.WriteFrames(&out, func(yield func(snapshotstore.Frame, error) bool) {
-			for _, id := range q.IDs {
-				if !yield(snapshotstore.Frame{ID: id}, nil) {
-					return
-				}
-			}
-		})
-	}
-	return out.Bytes(), err
 }

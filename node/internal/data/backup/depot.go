@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -99,35 +98,15 @@ func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
 	if len(snap.Holders) > 0 {
 		all = d.Manager.cfg.Sources(snap.Holders)
 	}
-	return append(all, deposited{d, ObjectsRequest{Remote: d.Holding(snap), Component: snap.CustodyKey()}})
+	return append(all, heldBy(d.Holding(snap), snap.CustodyKey(), d.borrow))
 }
 
-// deposited is a remote as a source of objects.
-type deposited struct {
-	Depot
-	request ObjectsRequest
-}
-
-func (d deposited) String() string { return plan.RemoteLabel(d.request.Remote) }
-
-func (d deposited) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
-	d.request.IDs = ids
-	if _, err := d.Cluster.Raft.Read(ctx); err != nil { // waits for an election
-		return nil, err
-	}
-	var frames []byte
-	err := d.Cluster.Raft.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		if leader == d.Cluster.Self {
-			frames, err = d.Manager.Lend(ctx, leader, d.request)
-			return err
-		}
-		answer, err := CallObjects.Open(ctx, d.Cluster.Peers, leader, d.request)
-		if err != nil {
-			return err
-		}
-		defer answer.Body.Close()
-		frames, err = io.ReadAll(answer.Body)
-		return err
+func (d Depot) borrow(ctx context.Context, w io.Writer, q ObjectsRequest) error {
+	err := d.Cluster.Raft.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		return Borrow(ctx, w, CallObjects, d.Cluster, leader, q, d.Manager.Lend)
 	})
-	return io.NopCloser(bytes.NewReader(frames)), err
+	if err != nil {
+		_, _ = d.Cluster.Raft.Read(ctx) // waits for an election, so that the next try is not spent on a dead leader
+	}
+	return err
 }

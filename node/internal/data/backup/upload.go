@@ -164,7 +164,7 @@ func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolder
 	holders := slices.Concat([]string{snap.Node}, snap.Holders, now.Snapshots.At(snap.Key()).Holders)
 	sources, holding := u.cfg.Sources(holders), cmp.Or(now.Snapshots.At(snap.Key()).Remote, snap.Remote)
 	if holding != "" && holding != u.remote.Name {
-		sources = append(sources, otherRemote{u.Manager, ObjectsRequest{Remote: holding, Component: component}})
+		sources = append(sources, heldBy(holding, component, u.lend))
 	}
 	err := u.add(ctx, ScopeOf(component), sources, snap.ID, snap.Facts)
 	if err != nil && holding == "" && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {

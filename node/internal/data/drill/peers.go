@@ -36,7 +36,7 @@ var (
 type loan struct {
 	node     string
 	order    Order
-	source   func(repository.Scope) snapshotstore.Source
+	reader   *backup.Reader
 	packages map[snapshotstore.ID]struct{} // the objects of packages that it may have; nil: all
 	failure  atomic.Pointer[error]         // the remote's last, which a broken stream does not tell the node
 }
@@ -75,7 +75,7 @@ func (a *attempt) runOn(ctx context.Context, node string, tell func(Message)) (R
 }
 
 func (a *attempt) lend(ctx context.Context, node string) (*loan, error) {
-	l := &loan{node: node, order: a.order, source: a.reader.Source}
+	l := &loan{node: node, order: a.order, reader: a.reader}
 	if a.cfg.Replica.State().Nodes.At(node).Server {
 		return l, nil
 	}
@@ -127,49 +127,28 @@ func (d *Service) Obey(ctx context.Context, leader string, o Order, tell func(Me
 	}
 	ctx, stop := d.whileUp(ctx, leader)
 	defer stop()
-	return d.cfg.Run(ctx, o, func(component string) snapshotstore.Source { return borrowed{d, leader, o.ID, component} }, tell)
+	return d.cfg.Run(ctx, o, func(component string) snapshotstore.Source { return d.borrowed(leader, o.ID, component) }, tell)
 }
 
-// borrowed is a scope of the remote, read through the leader.
-type borrowed struct {
-	*Service
-	leader, order, component string
+// borrowed returns a scope of the remote, read through the leader.
+func (d *Service) borrowed(leader, order, component string) snapshotstore.Source {
+	cluster := rpc.Cluster{Self: d.cfg.Node, Peers: d.cfg.Peers}
+	return repository.Sender{Name: "the remote", Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
+		return backup.Borrow(ctx, w, CallObjects, cluster, leader, ObjectsRequest{order, component, ids}, d.Lend)
+	}}
 }
 
-func (borrowed) String() string { return "the remote" }
-
-func (b borrowed) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
-	req := ObjectsRequest{b.order, b.component, ids}
-	if b.leader == b.cfg.Node {
-		return b.Lend(ctx, b.leader, req)
-	}
-	resp, err := CallObjects.Open(ctx, b.cfg.Peers, b.leader, req)
-	if err != nil {
-		return nil, err
-	}
-	return resp.Body, nil
-}
-
-// Lend returns frames from the remote to the node that drills.
-func (d *Service) Lend(ctx context.Context, node string, req ObjectsRequest) (io.ReadCloser, error) {
+// Lend is the backup.Lender for the node that drills.
+func (d *Service) Lend(ctx context.Context, w io.Writer, node string, req ObjectsRequest) error {
 	l := d.lent.Load()
 	if l == nil || !l.covers(node, req) {
-		return nil, &api.Error{Code: api.CodeDenied, Message: "no drill on that node needs these objects"}
+		return &api.Error{Code: api.CodeDenied, Message: "no drill on that node needs these objects"}
 	}
 	scope := backup.PackagesScope
 	if req.Component != "" {
 		scope = backup.ScopeOf(req.Component)
 	}
-	note := func(err error) {
-		if err != nil && !errors.Is(err, io.EOF) && ctx.Err() == nil {
-			l.failure.Store(&err)
-		}
-	}
-	frames, err := l.source(scope).Objects(ctx, req.IDs)
-	if note(err); err != nil {
-		return nil, err
-	}
-	return watched{frames, note}, nil
+	return l.reader.Lend(ctx, w, scope, req.IDs, func(err error) { l.failure.Store(&err) })
 }
 
 func (l *loan) covers(node string, req ObjectsRequest) bool {
@@ -180,15 +159,4 @@ func (l *loan) covers(node string, req ObjectsRequest) bool {
 		return slices.ContainsFunc(l.order.Members, func(m Member) bool { return m.Spec.CustodyKey() == req.Component })
 	}
 	return l.packages == nil || !slices.ContainsFunc(req.IDs, func(id snapshotstore.ID) bool { _, ok := l.packages[id]; return !ok })
-}
-
-type watched struct {
-	io.ReadCloser
-	note func(error)
-}
-
-func (w watched) Read(b []byte) (int, error) {
-	n, err := w.ReadCloser.Read(b)
-	w.note(err)
-	return n, err
 }
