@@ -98,6 +98,7 @@ func TestConformance(t *testing.T) {
 func conform(t *testing.T, server remotetest.Server) {
 	for name, check := range map[string]func(*testing.T, remotetest.Server){
 		"ranges": conformRanges, "list": conformList, "delete": conformDelete, "parallel": conformParallel, "missing": conformMissing, "probe": conformProbe,
+		"bulk": conformBulk,
 	} {
 		own := server
 		own.URL.Path += "/ä b+c/" + name
@@ -155,6 +156,23 @@ func conformDelete(t *testing.T, server remotetest.Server) {
 	wantNames(t, s, "")
 	must(t, s.Put(t.Context(), "a/10", []byte("a/10")))
 	wantObject(t, other, "a/10", []byte("a/10"))
+}
+
+func conformBulk(t *testing.T, server remotetest.Server) {
+	s, names := server.Open(t, remote.Options{}), []string{"a/1", "a/2", "twice"}
+	for _, name := range append(names, "twice", "a/10") {
+		must(t, s.Put(t.Context(), name, []byte(name)))
+	}
+	reader := openExisting(t, server, remote.Options{ReadOnly: true})
+	must(t, errorOf(reader.List(t.Context(), "")))
+	remote.DeleteBulk(t.Context(), reader, names)
+	all := []string{"a/1", "a/10", "a/2", "twice"}
+	wantNames(t, s, "", all...)
+	gone := remote.DeleteBulk(t.Context(), s, names)
+	if gone["a/1"] != (server.URL.Scheme == remote.S3) || gone["a/10"] {
+		t.Errorf("gone: %v", gone)
+	}
+	wantNames(t, s, "", slices.DeleteFunc(all, func(name string) bool { return gone[name] })...)
 }
 
 func conformParallel(t *testing.T, server remotetest.Server) {

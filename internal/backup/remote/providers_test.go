@@ -43,6 +43,10 @@ func checkWiped(t *testing.T, server remotetest.Server) {
 	for _, name := range names {
 		must(t, s.Put(t.Context(), name, []byte(name)))
 	}
+	wantNames(t, s, "", names...)
+	if gone := remote.DeleteBulk(t.Context(), s, names); len(gone) > 0 {
+		t.Errorf("locked objects count as deleted: %v", gone)
+	}
 	server.Wipe(t)
 	server.Wipe(t)
 	for _, name := range names {

@@ -31,7 +31,7 @@ type bucket struct {
 	transport *http.Transport
 
 	hasVersions atomic.Pointer[bool] // nil until the server was asked
-	oldest      sync.Map             // name → ID of its oldest version
+	oldest      sync.Map             // oldestVersion by name
 }
 
 func newBucket(u URL, login Login, options Options) (*bucket, error) {
@@ -119,6 +119,7 @@ func (b *bucket) put(t *try, name string, data *upload) error {
 		}
 		options.Mode, options.RetainUntilDate = minio.Compliance, lockTime(time.Now().Add(b.lock))
 	}
+	b.oldest.Delete(name) // it may get a second version
 	_, err := minio.Core{Client: b.client}.PutObject(t.ctx, b.url.Bucket, b.prefix+name, t.sending(data), data.size,
 		base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", options)
 	return b.explain(err)
@@ -171,7 +172,7 @@ func (b *bucket) list(t *try, prefix string) (objects []Object, _ error) {
 		if oldest, ok := all.oldest(); ok {
 			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.hides(oldest)})
 			if versioned {
-				b.oldest.Store(name, oldest.id)
+				b.oldest.Store(name, oldestVersion{oldest.id, len(all) == 1})
 			}
 		}
 	}

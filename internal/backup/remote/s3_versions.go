@@ -57,6 +57,18 @@ func (b *bucket) versioned(t *try) (bool, error) {
 	return versioned, nil
 }
 
+// oldestVersion is what the last listing has shown of a name.
+type oldestVersion struct {
+	id    string
+	alone bool // there was no other version, and no delete marker
+}
+
+func (b *bucket) knownOldest(name string) (oldestVersion, bool) {
+	found, _ := b.oldest.Load(name)
+	v, ok := found.(oldestVersion)
+	return v, ok
+}
+
 // withOldest calls op with the ID of a name's oldest version, or with "" in a bucket without versions.
 func (b *bucket) withOldest(t *try, name string, op func(version string) error) error {
 	if versioned, err := b.versioned(t); err != nil {
@@ -64,8 +76,8 @@ func (b *bucket) withOldest(t *try, name string, op func(version string) error) 
 	} else if !versioned {
 		return op("")
 	}
-	if id, ok := b.oldest.Load(name); ok {
-		if err := op(id.(string)); !errors.Is(err, ErrNotFound) {
+	if known, ok := b.knownOldest(name); ok {
+		if err := op(known.id); !errors.Is(err, ErrNotFound) {
 			return err
 		}
 		b.oldest.Delete(name)
@@ -78,7 +90,7 @@ func (b *bucket) withOldest(t *try, name string, op func(version string) error) 
 	if !ok {
 		return ErrNotFound
 	}
-	b.oldest.Store(name, oldest.id)
+	b.oldest.Store(name, oldestVersion{oldest.id, len(entries[name]) == 1})
 	return op(oldest.id)
 }
 

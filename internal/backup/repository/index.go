@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 )
 
 const (
@@ -154,8 +155,6 @@ func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
 
 // deleteIndexes spares those that are locked.
 func (r *Repository) deleteIndexes(ctx context.Context, v *view, refs []indexRef) error {
-	return inParallel(ctx, parallelRequests, refs, func(ctx context.Context, _ int, ref indexRef) error {
-		_, err := r.deleteUnlessLocked(ctx, ref.name(), v.listed.written[ref.name()])
-		return err
-	})
+	_, err := deleteUnlocked(ctx, r, refs, func(ref indexRef) (string, time.Time) { return ref.name(), v.listed.written[ref.name()] })
+	return err
 }

@@ -91,17 +91,6 @@ func (v *view) inUse(drop []BackupRef) []string {
 	return names
 }
 
-// deleteUnlessLocked saves the request if a lock that was set at the given time would still hold.
-func (r *Repository) deleteUnlessLocked(ctx context.Context, name string, locked time.Time) (deleted bool, err error) {
-	if r.opts.Lock > 0 && r.opts.Now().Sub(locked) < PutLock(r.opts.Lock) {
-		return false, nil
-	}
-	if err = r.remote.Delete(ctx, name); errors.Is(err, remote.ErrLocked) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
 // AsOf hides the objects that were written after t, by the remote's clock. Somebody who has stolen the keys cannot
 // change a locked bucket's past, but can add false objects to it. Open the result with Options.ReadOnly.
 func AsOf(store remote.Store, t time.Time) remote.Store { return pastStore{store, t} }

@@ -175,16 +175,12 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 
 // deleteRecords leaves a locked record for later. Its packs outlast it, because a mark is due only after a whole lock.
 func (p *pruning) deleteRecords(ctx context.Context) error {
-	return inParallel(ctx, parallelRequests, p.drop, func(ctx context.Context, _ int, ref BackupRef) error {
-		deleted, err := p.r.deleteUnlessLocked(ctx, ref.name(), p.view.listed.written[ref.name()])
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if deleted {
-			p.dropped[ref] = true
-			p.result.Dropped++
-		}
-		return err
-	})
+	deleted, err := deleteUnlocked(ctx, p.r, p.drop, func(ref BackupRef) (string, time.Time) { return ref.name(), p.view.listed.written[ref.name()] })
+	for _, ref := range deleted {
+		p.dropped[ref] = true
+		p.result.Dropped++
+	}
+	return err
 }
 
 // deletePacks first reads the packs that it relies on, so that it never deletes the last good copy of an object.
@@ -202,16 +198,12 @@ func (p *pruning) deletePacks(ctx context.Context) error {
 			}
 		}
 	}
-	return inParallel(ctx, parallelRequests, slices.Collect(maps.Keys(p.remove)), func(ctx context.Context, _ int, d digest) error {
-		deleted, err := p.r.deleteUnlessLocked(ctx, packName(d), time.Time{})
-		if deleted {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.result.Deleted++
-			p.result.Freed += p.view.listed.packs[d]
-		}
-		return err
-	})
+	deleted, err := deleteUnlocked(ctx, p.r, slices.Collect(maps.Keys(p.remove)), func(d digest) (string, time.Time) { return packName(d), time.Time{} })
+	for _, d := range deleted {
+		p.result.Deleted++
+		p.result.Freed += p.view.listed.packs[d]
+	}
+	return err
 }
 
 // deleteMarks takes only the marks of packs that an earlier Prune deleted. So no listing shows a pack without its mark.
@@ -222,10 +214,8 @@ func (p *pruning) deleteMarks(ctx context.Context) error {
 			marks = append(marks, p.view.listed.marks[d]...)
 		}
 	}
-	return inParallel(ctx, parallelRequests, marks, func(ctx context.Context, _ int, m mark) error {
-		_, err := p.r.deleteUnlessLocked(ctx, m.name(), m.time)
-		return err
-	})
+	_, err := deleteUnlocked(ctx, p.r, marks, func(m mark) (string, time.Time) { return m.name(), m.time })
+	return err
 }
 
 func (p *pruning) markUnused(ctx context.Context) error { return p.markPacks(ctx, p.mark) }

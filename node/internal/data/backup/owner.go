@@ -121,6 +121,13 @@ func (f *fencedStore) Delete(ctx context.Context, name string) error {
 	return f.Store.Delete(ctx, name)
 }
 
+func (f *fencedStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
+	if f.pass(ctx) != nil {
+		return nil
+	}
+	return remote.DeleteBulk(ctx, f.Store, names)
+}
+
 func (f *fencedStore) pass(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

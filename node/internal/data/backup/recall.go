@@ -120,6 +120,14 @@ func (s *recallingStore) Delete(ctx context.Context, name string) error {
 	return s.note(name, nil, s.Store.Delete(ctx, name))
 }
 
+func (s *recallingStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
+	gone := remote.DeleteBulk(ctx, s.Store, names)
+	for name := range gone {
+		_ = s.note(name, nil, nil)
+	}
+	return gone
+}
+
 // note records a change, and passes its error on.
 func (s *recallingStore) note(name string, now *remote.Object, err error) error {
 	if err != nil { // it may have happened all the same
