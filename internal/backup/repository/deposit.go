@@ -2,6 +2,7 @@ package repository
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,7 +14,8 @@ import (
 const (
 	// depositMark begins the ID of the BackupRef that stands for a deposit among the users of a tree.
 	depositMark       = "deposit:"
-	parallelReadBacks = 2 // each has a pack in memory twice
+	parallelReadBacks = 2    // each has a pack in memory twice
+	listingPage       = 1000 // objects that S3 lists with one request
 )
 
 // Deposit is a group of trees that the remote holds without a record. Only the writer knows of it.
@@ -24,8 +26,13 @@ type Deposit struct {
 }
 
 // Deposit ends an Upload without a record. Its trees last for the grace time, and then as long as Options.Deposits returns them.
-// It reads back the packs that it has written. Unless trust is 0, also all others of its trees that were not read back within that time.
+// It reads back the packs that it has written. Unless trust is 0, also all others of its trees that were not read back within that
+// time; of the rest it makes sure that they are still there, by a listing or one by one, whichever takes fewer requests.
 func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
+	relist := trust > 0 && len(u.usedPacks())*listingPage > u.view.listed.objects
+	if relist {
+		u.r.opts.Forget()
+	}
 	if err := u.settle(ctx, slices.Collect(maps.Keys(u.trees))); err != nil {
 		return err
 	}
@@ -34,11 +41,7 @@ func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
 		return err
 	}
 	if trust > 0 {
-		used := set[*pack]{}
-		for _, t := range u.trees {
-			maps.Copy(used, t.packs)
-		}
-		packs = slices.Collect(maps.Keys(used))
+		packs = u.usedPacks()
 	}
 	for d := range u.r.readBack.Range {
 		if !u.view.listed.hasPack(d.(digest)) {
@@ -46,8 +49,12 @@ func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
 		}
 	}
 	return inParallel(ctx, parallelReadBacks, packs, func(ctx context.Context, _ int, p *pack) error {
-		if at, verified := u.r.readBack.Load(p.digest); verified && u.r.opts.Now().Sub(at.(time.Time)).Abs() < trust {
+		at, verified := u.r.readBack.Load(p.digest)
+		switch trusted := verified && u.r.opts.Now().Sub(at.(time.Time)).Abs() < trust; {
+		case trusted && relist:
 			return nil
+		case trusted:
+			return u.r.probePack(ctx, p)
 		}
 		err := u.r.verifyPack(ctx, p)
 		if err == nil {
@@ -55,6 +62,26 @@ func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
 		}
 		return err
 	})
+}
+
+func (u *Upload) usedPacks() []*pack {
+	used := set[*pack]{}
+	for _, t := range u.trees {
+		maps.Copy(used, t.packs)
+	}
+	return slices.Collect(maps.Keys(used))
+}
+
+// probePack finds what a listing would: that a pack is missing, or has another size.
+func (r *Repository) probePack(ctx context.Context, p *pack) error {
+	end, err := r.remote.Get(ctx, p.name(), int64(p.size-1), 2)
+	if err == nil && len(end) != 1 {
+		err = fmt.Errorf("%w: its size has changed", ErrDamaged)
+	}
+	if isLost(err) {
+		r.suspects.Store(p.digest, true)
+	}
+	return naming(p.name(), err)
 }
 
 func (r *Repository) deposits(ctx context.Context) ([]Deposit, error) {

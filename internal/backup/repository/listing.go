@@ -94,6 +94,7 @@ type listing struct {
 	packs    map[digest]int64
 	marks    map[digest][]mark
 	written  map[string]time.Time // of backups and indexes
+	objects  int
 	bytes    int64
 }
 
@@ -109,6 +110,7 @@ func parseListing(objects []remote.Object) *listing {
 	l := &listing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]mark{}, written: map[string]time.Time{}}
 	for _, o := range objects {
 		l.add(o)
+		l.objects++
 		l.bytes += o.Size
 	}
 	slices.SortFunc(l.backups, newestFirst)

@@ -84,10 +84,12 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 	if p.deposits, err = p.r.deposits(ctx); err != nil { // like the records
 		return err
 	}
-	second, err := p.r.viewForWriting(ctx)
+	p.r.opts.Forget()
+	records, err := p.r.Backups(ctx)
 	if err != nil {
 		return err
 	}
+	p.r.opts.Forget()
 	v, err := p.r.viewForWriting(ctx)
 	if err != nil {
 		return err
@@ -103,25 +105,25 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 	if err := v.incomplete(); err != nil {
 		return err
 	}
-	unlisted, err := p.findUnlisted(ctx, first, second)
+	unlisted, err := p.findUnlisted(ctx, first, records)
 	if err != nil {
 		return err
 	}
 	if hidden := without(unlisted, v.listed.backups); len(hidden) > 0 {
 		return fmt.Errorf("%w: it lacks %s", ErrListing, hidden[0].name())
 	}
-	kept := without(second.listed.backups, drop)
-	p.drop = without(second.listed.backups, kept)
+	kept := without(records, drop)
+	p.drop = without(records, kept)
 	return p.planFor(ctx, append(kept, unlisted...))
 }
 
-// findUnlisted returns the backups that the first view knows, and that exist although the second does not list them.
-func (p *pruning) findUnlisted(ctx context.Context, first, second *view) (unlisted []BackupRef, err error) {
+// findUnlisted returns the backups that the first view knows, and that exist although the later listing of the records lacks them.
+func (p *pruning) findUnlisted(ctx context.Context, first *view, records []BackupRef) (unlisted []BackupRef, err error) {
 	known := first.indexedBackups()
 	for _, ref := range first.listed.backups {
 		known[ref] = true
 	}
-	doubtful := without(slices.Collect(maps.Keys(known)), second.listed.backups)
+	doubtful := without(slices.Collect(maps.Keys(known)), records)
 	err = inParallel(ctx, parallelRequests, doubtful, func(ctx context.Context, _ int, ref BackupRef) error {
 		_, err := p.r.remote.Get(ctx, ref.name(), 0, 1)
 		p.mu.Lock()

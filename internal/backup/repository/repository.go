@@ -53,6 +53,8 @@ type Options struct {
 	Now func() time.Time
 	// Deposits returns the trees that the remote holds outside of any backup. Prune keeps them, and Check looks at them. Optional.
 	Deposits func(context.Context) ([]Deposit, error)
+	// Forget is for a remote that answers listings from memory. After it, the next listing must be a new one. Optional.
+	Forget func()
 }
 
 // Repository is safe for concurrent use, and needs no Close. Keep it between runs: it caches the index.
@@ -78,6 +80,9 @@ func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*R
 	opts.Grace = cmp.Or(opts.Grace, defaultGrace)
 	if opts.Now == nil {
 		opts.Now = time.Now
+	}
+	if opts.Forget == nil {
+		opts.Forget = func() {}
 	}
 	r := &Repository{remote: rem, ring: ring, keys: keys, opts: opts, refreshing: semaphore.NewWeighted(1)}
 	r.committed.Store(&map[scopedRoot]closure{})

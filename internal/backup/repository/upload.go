@@ -164,6 +164,16 @@ func (u *Upload) store(ctx context.Context, c closure, scope Scope, objects ...o
 // Commit writes the record, and ends the Upload. Each root must have been added. After an error the backup may exist
 // nevertheless.
 func (u *Upload) Commit(ctx context.Context, items []Item) (Backup, error) {
+	return u.commit(ctx, items, false)
+}
+
+// CommitMinor is Commit for a backup that only adds new data to the one before. To save requests, it leaves its index to
+// a later backup, and does not read its record back.
+func (u *Upload) CommitMinor(ctx context.Context, items []Item) (Backup, error) {
+	return u.commit(ctx, items, true)
+}
+
+func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, error) {
 	roots := rootsOf(items)
 	for _, at := range roots {
 		if u.trees[at] == nil {
@@ -173,7 +183,7 @@ func (u *Upload) Commit(ctx context.Context, items []Item) (Backup, error) {
 	if err := u.settle(ctx, roots); err != nil {
 		return Backup{}, err
 	}
-	b, err := u.putRecord(ctx, items)
+	b, err := u.putRecord(ctx, items, minor && len(u.view.unindexed) < indexEvery)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -233,22 +243,28 @@ func (u *Upload) settle(ctx context.Context, roots []scopedRoot) error {
 	return nil
 }
 
-// putRecord writes an index and the record. It merges old indexes in proportion to what was uploaded.
-func (u *Upload) putRecord(ctx context.Context, items []Item) (Backup, error) {
+func (u *Upload) putRecord(ctx context.Context, items []Item, minor bool) (Backup, error) {
 	b := Backup{BackupRef{Sequence: u.sequence, Time: time.Unix(u.r.opts.Now().Unix(), 0).UTC()}, u.opts.Writer, items}
 	sealed, err := u.r.keys.seal(backupEnvelope, nil, b.document())
 	if err != nil {
 		return Backup{}, err
 	}
 	b.ID = digestOf(sealed).String()[:idDigits]
-	x := u.view.nextIndex(u.view.smallIndexes(int(min(max(mergeBudget, u.packer.uploaded.Load()/4), indexTarget))))
-	x.backups = append(x.backups, b.BackupRef)
-	if err := u.r.putIndex(ctx, u.view, x); err != nil {
-		return Backup{}, err
+	if minor {
+		err = u.r.remote.Put(ctx, b.name(), sealed)
+	} else if err = u.putIndexFor(ctx, b.BackupRef); err == nil {
+		err = u.r.putVerified(ctx, b.name(), sealed)
 	}
-	if err := u.r.putVerified(ctx, b.name(), sealed); err != nil {
+	if err != nil {
 		return Backup{}, err
 	}
 	u.packer.uploaded.Add(int64(len(sealed)))
 	return b, nil
+}
+
+// putIndexFor merges old indexes in proportion to what was uploaded.
+func (u *Upload) putIndexFor(ctx context.Context, ref BackupRef) error {
+	x := u.view.nextIndex(u.view.smallIndexes(int(min(max(mergeBudget, u.packer.uploaded.Load()/4), indexTarget))))
+	x.backups = append(x.backups, ref)
+	return u.r.putIndex(ctx, u.view, x)
 }

@@ -110,15 +110,15 @@ func (w *worker) deposit(ctx context.Context, r *Reader, s *state.State, node st
 	if err := w.cfg.Store.UseStateKeys(r.SnapshotKeys(s, q.Snapshot.CustodyKey())...); err != nil {
 		return 0, err
 	}
-	if err := w.assertOwner(ctx, r); err != nil {
+	ctx = thrifty(ctx, r)
+	if err := w.presumeOwner(ctx, r); err != nil {
 		return 0, err
 	}
-	if err := w.publishKeys(thrifty(ctx, r), r, s); err != nil {
+	if err := w.publishKeys(ctx, r, s); err != nil {
 		return 0, err
 	}
 	const progressOfDeposits = "/deposit" // beside that of a backup
 	defer w.uploads.Delete(w.remote.Name + progressOfDeposits)
-	// With a real listing, because this may become the only copy.
 	u, err := r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Partial: q.Purpose == forWarmCopy, Progress: func(p repository.Progress) {
 		w.uploads.Store(w.remote.Name+progressOfDeposits, api.BackupProgress{Remote: w.remote.Name, Done: p.Done, Total: p.Total, Uploaded: p.Uploaded})
 	}})
@@ -137,7 +137,7 @@ func (w *worker) deposit(ctx context.Context, r *Reader, s *state.State, node st
 	} else if plan.OutlivesItsFiles(s, node, q.Snapshot.CustodyKey()) {
 		readBack = lastCopyTrusts
 	}
-	if err := u.Deposit(thrifty(ctx, r), readBack); err != nil {
+	if err := u.Deposit(ctx, readBack); err != nil {
 		return 0, err
 	}
 	return u.Progress().Uploaded, w.fence(ctx, r)

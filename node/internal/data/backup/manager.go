@@ -52,14 +52,15 @@ type Config struct {
 // Manager does the cluster's work on remotes. Its methods work only on the leader.
 type Manager struct {
 	cfg      Config
-	uploads  sync.Map // api.BackupProgress by the name of the remote
-	sources  sync.Map // the *state.State that is being backed up, by the name of the remote
-	workers  sync.Map // *worker with a claim, by the name of the remote
-	streamed sync.Map // when each *state.Snapshot was deposited that may not be in State yet
+	now      func() time.Time // dates what is written to remotes
+	uploads  sync.Map         // api.BackupProgress by the name of the remote
+	sources  sync.Map         // the *state.State that is being backed up, by the name of the remote
+	workers  sync.Map         // *worker with a claim, by the name of the remote
+	streamed sync.Map         // when each *state.Snapshot was deposited that may not be in State yet
 }
 
 // New returns a Manager that does nothing before Lead.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
+func New(cfg Config) *Manager { return &Manager{cfg: cfg, now: time.Now} }
 
 func (m *Manager) keyring() keyring.Keyring {
 	return keyring.New(m.cfg.Replica.State, m.cfg.Keys.ManagersKeys)

@@ -24,6 +24,7 @@ const (
 	epochFormat  = "-%020d"
 	turnDigits   = 8
 	fenceLasts   = time.Second
+	presumedFor  = 5 * time.Minute // spans the pause between two backups of WAL
 )
 
 var (
@@ -68,11 +69,16 @@ func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
 	own := marker(w.remote.Owner, w.cluster.Epoch)
 	last, err := lastMarker(ctx, r.store)
 	switch {
-	case err != nil || last == own:
+	case err != nil:
 		return err
+	case last == own:
+		w.owned.Store(time.Now().Unix())
+		return nil
 	case last > own:
 		return w.displacedBy(last)
-	case last == "": // to begin anew in silence would hide the loss, or fill a mount point
+	}
+	w.recalled.forget() // more than the marker may be gone
+	if last == "" {     // to begin anew in silence would hide the loss, or fill a mount point
 		refs, err := r.Backups(ctx)
 		if err != nil {
 			return err
@@ -82,6 +88,15 @@ func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
 		}
 	}
 	return putMarker(ctx, r.store, own)
+}
+
+// presumeOwner is assertOwner before an upload. It only saves useless work, because the fence follows. So a recent answer
+// will do, unless the remote is about to be listed: an emptied one would then be claimed anew.
+func (w *worker) presumeOwner(ctx context.Context, r *Reader) error {
+	if recent := time.Since(time.Unix(w.owned.Load(), 0)).Abs() < presumedFor; recent && w.recalled.hasListing(ctx) {
+		return nil
+	}
+	return w.assertOwner(ctx, r)
 }
 
 // displacedBy tells another cluster's marker from one of this cluster that is not in State, or not yet.
@@ -98,11 +113,7 @@ func (w *worker) fence(ctx context.Context, r *Reader) error {
 	if err != nil || s.Remotes.At(w.remote.Name).Claim != w.claim {
 		return errors.Join(errClaimEnded, err)
 	}
-	last, err := lastMarker(ctx, r.store)
-	if last > marker(w.remote.Owner, w.cluster.Epoch) {
-		return w.displacedBy(last)
-	}
-	return err
+	return w.assertOwner(ctx, r)
 }
 
 // fencedStore deletes nothing for a former writer. What such a one puts does no harm.

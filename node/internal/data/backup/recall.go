@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -48,11 +47,22 @@ func (s *recallingStore) knows(ctx context.Context) bool {
 	return ctx.Value(recallKey{}) != nil && time.Since(s.listed).Abs() < life
 }
 
+func (s *recallingStore) hasListing(ctx context.Context) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.knows(ctx)
+}
+
 func (s *recallingStore) List(ctx context.Context, prefix string) ([]remote.Object, error) {
 	s.mu.Lock()
 	if s.knows(ctx) {
 		defer s.mu.Unlock()
-		all := slices.DeleteFunc(slices.Collect(maps.Values(s.objects)), func(o remote.Object) bool { return !strings.HasPrefix(o.Name, prefix) })
+		var all []remote.Object
+		for name, o := range s.objects {
+			if strings.HasPrefix(name, prefix) {
+				all = append(all, o)
+			}
+		}
 		slices.SortFunc(all, func(a, b remote.Object) int { return cmp.Compare(a.Name, b.Name) })
 		return all, nil
 	}

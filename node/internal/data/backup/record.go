@@ -22,7 +22,8 @@ const (
 // ScopeOf returns the scope of a component's snapshots.
 func ScopeOf(component string) repository.Scope { return repository.Scope(componentPrefix + component) }
 
-// Backup is the table of contents of one backup. Its State may list snapshots and packages that are not in it.
+// Backup is the table of contents of one backup. Its State may list snapshots and packages that are not in it, and
+// may lack its snapshots of chains.
 type Backup struct {
 	repository.BackupRef
 	Cluster   string           // id

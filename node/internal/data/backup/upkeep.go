@@ -231,13 +231,13 @@ func (w *worker) threat(ctx context.Context, r *Reader) (state.RemoteFailure, er
 	case err != nil:
 		return state.RemoteFailure{}, err
 	}
-	return w.tampering(ctx, r)
+	return w.tampering(ctx)
 }
 
 // tampering finds objects that another program has deleted or overwritten, and that the bucket's versions still have.
 // Only those since this writer's marker count. A new login brings a new marker, and so ends the problem.
-func (w *worker) tampering(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
-	objects, err := r.store.List(ctx, "")
+func (w *worker) tampering(ctx context.Context) (state.RemoteFailure, error) {
+	objects, err := w.recalled.List(ctx, "")
 	name := marker(w.remote.Owner, w.cluster.Epoch)
 	own := slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == name })
 	for i, o := range objects {

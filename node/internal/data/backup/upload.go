@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -76,7 +75,7 @@ func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (_ *uploa
 		return nil, err
 	}
 	u := &upload{worker: w, from: s}
-	if u.previous, _, err = r.Newest(ctx); err != nil && !errors.Is(err, repository.ErrEmpty) && !unreadable(err) {
+	if u.previous, err = w.newest(ctx, r); err != nil {
 		return nil, err
 	}
 	var total int64
@@ -228,8 +227,12 @@ func (u *upload) repeatsFailure(copies map[string]state.OffsiteCopy) bool {
 }
 
 func (u *upload) commit(ctx context.Context) (made repository.Backup, err error) {
+	saved, commit := savedState{u.from, u.now()}, u.to.Commit
+	if u.isMinor() {
+		saved, commit = u.made.saved, u.to.CommitMinor
+	}
 	var checkpoint bytes.Buffer
-	if err := codec.WriteState(&checkpoint, u.from); err != nil {
+	if err := codec.WriteState(&checkpoint, saved.State); err != nil {
 		return made, err
 	}
 	if u.next.checkpoint, err = u.to.AddBytes(ctx, StateScope, checkpoint.Bytes()); err != nil {
@@ -243,7 +246,10 @@ func (u *upload) commit(ctx context.Context) (made repository.Backup, err error)
 	if err := u.fence(ctx, u.reader); err != nil {
 		return made, err
 	}
-	return u.to.Commit(ctx, items)
+	if made, err = commit(ctx, items); err != nil {
+		return made, err
+	}
+	return made, u.remember(made, saved)
 }
 
 // changes returns how State's copies differ from those of a backup.

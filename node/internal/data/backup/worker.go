@@ -34,9 +34,11 @@ type worker struct {
 	claim   uint64
 	life    context.Context // ends with the worker
 	meter   remote.Meter    // since the last record
+	owned   atomic.Int64    // when the remote last showed this cluster as its writer, in Unix seconds
 
 	uploading sync.RWMutex // shared by uploads; a prune of a full remote excludes them
 	backingUp sync.Mutex   // an eviction waits for it: a backup knows only the packs of when it began
+	made      made         // guarded by backingUp
 
 	opening  sync.Mutex // guards reader
 	reader   *Reader
@@ -158,17 +160,30 @@ func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteT
 func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteTask) (outcome, error) {
 	r, err := w.open(ctx)
 	if err == nil && w.remote.Writable() {
-		err = w.assertOwner(ctx, r)
+		ctx = thrifty(ctx, r)
+		err = w.prepare(ctx, r, task)
 	}
 	switch {
 	case err != nil:
 		return outcome{}, err
 	case task == state.TaskBackup:
-		return w.backUp(thrifty(ctx, r), r, s)
+		return w.backUp(ctx, r, s)
 	case task.Writes():
 		return w.prune(ctx, r, task == state.TaskPruneDamaged)
 	}
 	return w.check(ctx, r, task == state.TaskReadData)
+}
+
+// prepare gives a prune or a check one new listing for all its steps.
+func (w *worker) prepare(ctx context.Context, r *Reader, task state.RemoteTask) error {
+	if task == state.TaskBackup {
+		return w.presumeOwner(ctx, r)
+	}
+	if err := w.assertOwner(ctx, r); err != nil {
+		return err
+	}
+	_, err := w.recalled.listAll(ctx)
+	return err
 }
 
 func (w *worker) open(ctx context.Context) (*Reader, error) {
@@ -187,7 +202,7 @@ func (w *worker) open(ctx context.Context) (*Reader, error) {
 		return nil, err
 	}
 	options := repositoryOptions(w.remote.RemoteConfig)
-	options.Deposits = w.deposits
+	options.Deposits, options.Forget, options.Now = w.deposits, w.recalled.forget, w.now
 	w.recalled.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.fence(ctx, r) }}
 	if r.repo, err = repository.Open(ctx, &w.recalled, r.creds.Ring, options); err != nil {
 		return nil, errors.Join(err, r.Close())
