@@ -11,6 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
+// maxSmallSampled bounds the requests of a sample: frequent backups leave thousands of small packs.
+const maxSmallSampled = 100
+
 // CheckOptions configure Check.
 type CheckOptions struct {
 	// ReadBytes is about how many bytes of randomly chosen packs are downloaded and verified; negative for all.
@@ -74,10 +77,16 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 // sample chooses among the packs that new backups may use.
 func (v *view) sample(budget int64) (chosen []*pack) {
 	packs := slices.Collect(maps.Values(v.packs))
-	var size int64
+	var size, small int64
 	for _, i := range mathrand.Perm(len(packs)) {
-		if p := packs[i]; v.condition(p) == usable && (budget < 0 || size < budget) {
-			chosen, size = append(chosen, p), size+int64(p.size)
+		p := packs[i]
+		isSmall := p.size < smallPack
+		spent := budget >= 0 && (size >= budget || isSmall && small == maxSmallSampled)
+		if spent || v.condition(p) != usable {
+			continue
+		}
+		if chosen, size = append(chosen, p), size+int64(p.size); isSmall {
+			small++
 		}
 	}
 	return chosen
