@@ -2,6 +2,7 @@ package repository
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -38,6 +39,43 @@ func TestDepositOutlivesItsBackups(t *testing.T) {
 	deposits = held
 	if found := must(s.r.Check(t.Context(), CheckOptions{})); !slices.Equal(found.BrokenDeposits, []string{"kept"}) || len(found.Broken) > 0 {
 		t.Errorf("after the deposit was given up: %+v", found)
+	}
+}
+
+// remembering shows the objects of an earlier listing, also those that are gone.
+type remembering struct {
+	remote.Store
+	earlier []remote.Object
+}
+
+func (r *remembering) List(ctx context.Context, prefix string) ([]remote.Object, error) {
+	now, err := r.Store.List(ctx, prefix)
+	return append(now, r.earlier...), err
+}
+
+func TestOnlyCopyTrustsNoOldListing(t *testing.T) {
+	t.Parallel()
+	for ballast, wantListing := range map[int]bool{0: true, 3 * listingPage: false} {
+		s, store := newSite(t), newStore(t)
+		for i := range ballast {
+			s.objects[fmt.Sprint("ballast", i)] = bucketObject{}
+		}
+		rem := &remembering{Store: s}
+		s.opts.Forget = func() { rem.earlier = nil }
+		s.r = s.open(rem)
+		root := putState(t, store, map[string][]byte{"f": noise(1, 300_000)})
+		check(t, s.deposit(store, root))
+		check(t, s.deposit(store, root))
+		rem.earlier = must(s.List(t.Context(), packsDir))
+		delete(s.objects, s.packsOf(chunkKind)[0])
+		if !wantListing {
+			wantError(t, s.deposit(store, root), remote.ErrNotFound, packsDir)
+		}
+		check(t, s.deposit(store, root))
+		check(t, fetch(t, s.reader(), root))
+		if listed := rem.earlier == nil; listed != wantListing {
+			t.Errorf("among %d other objects, listed anew: %v", ballast, listed)
+		}
 	}
 }
 

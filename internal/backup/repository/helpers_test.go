@@ -225,6 +225,10 @@ const testScope Scope = "canary/db"
 
 // saveValues makes a backup whose items have the hashes of their values as metadata.
 func saveValues(ctx context.Context, r *Repository, values ...[]byte) (Backup, error) {
+	return saveValuesAs(ctx, r, false, values...)
+}
+
+func saveValuesAs(ctx context.Context, r *Repository, minor bool, values ...[]byte) (Backup, error) {
 	u, err := r.Begin(ctx, UploadOptions{Writer: "canary"})
 	if err != nil {
 		return Backup{}, err
@@ -238,7 +242,7 @@ func saveValues(ctx context.Context, r *Repository, values ...[]byte) (Backup, e
 		}
 		items = append(items, Item{testScope, []tree.ID{root}, []byte(digestOf(value).String())})
 	}
-	return u.Commit(ctx, items)
+	return u.commit(ctx, items, minor)
 }
 
 func verifyValues(ctx context.Context, r *Repository, ref BackupRef) error {

@@ -130,7 +130,7 @@ func (s *simulation) job(r *Repository) func() (judge func()) {
 	case dice < 4:
 		values := [][]byte{noise(s.random.IntN(3), 6000), noise(3+s.random.IntN(3), 9000)}
 		return func() func() {
-			b, err := saveValues(ctx, r, values...)
+			b, err := saveValuesAs(ctx, r, dice < 2, values...)
 			return func() {
 				if err == nil {
 					s.kept = append(s.kept, b.BackupRef)

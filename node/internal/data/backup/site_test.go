@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,9 @@ type site struct {
 	*Manager
 	t   *testing.T
 	dir string // of the remote far
+
+	ahead atomic.Int64 // by how much the dates on remotes are ahead of the clock
+	reads atomic.Int64 // from a majority
 
 	mu       sync.Mutex // guards what follows
 	cluster  *modeltest.Cluster
@@ -53,6 +57,7 @@ func newSite(t *testing.T, dir string) *site {
 	s.Manager = New(Config{Replica: s, Keys: s, Store: store, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Emit: func(e api.Event) { t.Log(e.Message) },
 		Sources: func([]string) []snapshotstore.Source { return nil }, RoundTrips: func() map[string]time.Duration { return nil },
 		NotSharing: func(context.Context, string) []string { return nil }})
+	s.now = func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 	var leading sync.WaitGroup
 	leading.Go(func() { s.Lead(t.Context(), 1) })
 	t.Cleanup(func() {
@@ -114,7 +119,10 @@ func (s *site) State() *state.State {
 	return s.cluster.S
 }
 
-func (s *site) Read(context.Context) (*state.State, error) { return s.State(), nil }
+func (s *site) Read(context.Context) (*state.State, error) {
+	s.reads.Add(1)
+	return s.State(), nil
+}
 
 func (s *site) Watch() (<-chan struct{}, func()) {
 	s.mu.Lock()
