@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -30,6 +28,7 @@ type step struct {
 	Ring       KeyRing
 	Store, Dir string
 	Restore    bool
+	Streamed   bool // the chunks do not pass through Store
 	UploadRate int64
 }
 
@@ -68,10 +67,16 @@ func (s step) run(ctx context.Context) error {
 		return err
 	}
 	root := b.Items[0].Roots[0]
-	if err := r.Fetch(ctx, store, testScope, root, snapshotstore.FetchOptions{}); err != nil {
+	var from snapshotstore.Contents = store
+	if s.Streamed {
+		from, err = store.Streaming(ctx, root, []snapshotstore.Source{r.Source(testScope)}, stateKey)
+	} else {
+		err = r.Fetch(ctx, store, testScope, root, snapshotstore.FetchOptions{})
+	}
+	if err != nil {
 		return err
 	}
-	_, err = store.RestoreState(ctx, root, s.Dir, snapshotstore.RestoreOptions{})
+	_, err = from.RestoreState(ctx, root, s.Dir, snapshotstore.RestoreOptions{})
 	return err
 }
 
@@ -118,35 +123,6 @@ func TestKilledUploadResumes_Long(t *testing.T) {
 	}
 }
 
-// benchFiles writes half of the bytes in files of about 50 kB, and half in files of 16 MB. A third does not compress;
-// the rest is like the dump of a table.
-func benchFiles(b *testing.B, size int) string {
-	dir, random := b.TempDir(), mathrand.New(mathrand.NewPCG(1, 2))
-	words := strings.Fields("open paid packed shipped delivered returned refunded cancelled")
-	var block []byte
-	for i, blocks, left := 0, 0, size; left > 0; i++ {
-		length := min(left, 16_000_000)
-		if left > size/2 {
-			length = 1 + int(random.ExpFloat64()*50_000)
-		}
-		sub := filepath.Join(dir, strconv.Itoa(i/100))
-		check(b, os.MkdirAll(sub, 0o755))
-		f := must(os.Create(filepath.Join(sub, strconv.Itoa(i))))
-		for left -= length; length > 0; blocks++ {
-			n := min(length, 1<<20)
-			if block = block[:0]; blocks%3 == 0 {
-				block = noise(blocks, n)
-			}
-			for len(block) < n {
-				block = fmt.Appendf(block, "%d\tcustomer%d@example.org\t%s\t%d.99\n", len(block), random.IntN(1e6), words[random.IntN(len(words))], random.IntN(100))
-			}
-			length -= must(f.Write(block[:n]))
-		}
-		check(b, f.Close())
-	}
-	return dir
-}
-
 // measure reports the time until a command's writes are on disk, its processor time and its peak memory.
 func measure(b *testing.B, name string, cmd *exec.Cmd) (seconds float64) {
 	syscall.Sync()
@@ -166,9 +142,8 @@ func BenchmarkBesideRestic(b *testing.B) {
 	if _, err := exec.LookPath("restic"); err != nil {
 		testkit.Missing(b, "restic is not installed")
 	}
-	megabytes, err := strconv.Atoi(cmp.Or(os.Getenv("ISONOMIA_BENCH_MB"), "500"))
-	check(b, err)
-	server, dir := remotetest.SeaweedFS(b), benchFiles(b, megabytes*1e6)
+	server, dir := remotetest.SeaweedFS(b), b.TempDir()
+	remotetest.WriteSample(b, dir, remotetest.SampleSize(b))
 	for run := 0; b.Loop(); run++ {
 		server.URL.Path = fmt.Sprint("ours", run)
 		besideRestic(b, server, dir)
@@ -205,4 +180,10 @@ func besideRestic(b *testing.B, server remotetest.Server, dir string) {
 	compare("restore", restore.command(b), restic(server, "restore", "latest", "--target", target))
 	sameFiles(b, dir, restore.Dir)
 	sameFiles(b, dir, target)
+
+	check(b, errors.Join(os.RemoveAll(restore.Store), os.RemoveAll(restore.Dir), os.RemoveAll(target)))
+	streamed := backup.restoring(b)
+	streamed.Streamed = true
+	measure(b, "restore-streamed", streamed.command(b))
+	sameFiles(b, dir, streamed.Dir)
 }

@@ -1,0 +1,52 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+)
+
+// The first site has room for its snapshots, and the second streams them. ISONOMIA_BENCH_MB sets the size of the files.
+//
+//soak:large
+func TestAgentMemoryDuringBackups(t *testing.T) {
+	soak.Only(t)
+	const mostMB = 150
+	agent := WithAgent(must(t, agentOnce)) // the race detector would multiply its memory
+	site := real(t, 1, agent)
+	size, s3, key := remotetest.SampleSize(t), remotetest.SeaweedFS(t), filepath.Join(t.TempDir(), "key")
+	n, bucket := site.Node(0), startBucket(t, site, s3)
+	measure := func(what string, args ...string) {
+		t.Helper()
+		began := time.Now()
+		deployed(t, cliWithEnv(t, n, bucket.Env, args...))
+		took := time.Since(began)
+		var peak, mapped int // kB
+		r := n.Exec(t.Context(), "/bin/sh", "-ec", `cd /proc/$(pgrep -of '^[^ ]*isonomia agent'); awk '/^(VmHWM|RssFile)/ {print $2}' status; echo 5 >clear_refs`)
+		_, err := fmt.Sscan(r.Stdout, &peak, &mapped)
+		succeeded(t, r.Failure(), err)
+		t.Logf("%s: %.1f s; the agent's peak is %d MB, with %d of mapped files", what, took.Seconds(), peak<<10/1e6, mapped<<10/1e6)
+		if peak<<10/1e6 >= mostMB {
+			t.Errorf("not under %d MB", mostMB)
+		}
+	}
+	deployed(t, n.DeployDir(photoProgram(t, "1")))
+	remotetest.WriteSample(t, filepath.Join(n.DataDir(), "state/default/photos"), size)
+	deployed(t, cli(t, n, "recovery-key", key))
+	measure("before", "backup", "remote", "add", "far", bucket.URL.String())
+	measure("backup", "backup", "run")
+	measure("drill", "drill", "photos")
+
+	n.PowerOff()
+	site = Start(t, 1, agent, WithDisk(int64(size)*3/2))
+	n, bucket = site.Node(0), startBucket(t, site, s3)
+	measure("streamed recovery", "recover", "--from", bucket.URL.String(), "--recovery-key-file", key, "--yes")
+	deployed(t, cli(t, n, "backup", "remote", "set", "far", "--writable"))
+	measure("streamed backup", "backup", "run")
+}
