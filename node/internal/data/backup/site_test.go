@@ -132,6 +132,10 @@ func (s *site) Watch() (<-chan struct{}, func()) {
 }
 
 func (s *site) ProposeLocal(_ context.Context, cmds ...state.Command) (results []state.Result, _ error) {
+	if record, ok := cmds[0].(state.RecordTask); ok && record.Backup.ID != "" { // a date far ahead would make the next backup due
+		record.Backup.At = record.Backup.At.Add(-time.Duration(s.ahead.Load()))
+		cmds[0] = record
+	}
 	s.change(func(c *modeltest.Cluster) { results = c.Apply(cmds...) })
 	return results, nil
 }
