@@ -217,7 +217,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 	}{
 		{"run", func(r *http.Request) bool { return r.ContentLength > int64(len(data)) }},
 		{"prune", func(r *http.Request) bool {
-			return r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/site/backups/")
+			return r.Method == http.MethodPost && r.URL.Query().Has("delete") // the records go first
 		}},
 	} {
 		reached, ended := make(chan struct{}), make(chan Result, 1)
