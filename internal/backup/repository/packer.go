@@ -32,6 +32,7 @@ type packer struct {
 	puts     sync.WaitGroup
 	target   atomic.Int64
 	uploaded atomic.Int64
+	release  func() // of boundGarbage; nil while all buffers are small
 
 	mu      sync.Mutex
 	written []*pack
@@ -55,6 +56,9 @@ func (r *Repository) newPacker(ctx context.Context, v *view) *packer {
 // add copies an object into a pack, and returns that. Its digest is set once flush has returned.
 func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Time) (*pack, error) {
 	p, target := w.open[o.kind], int(w.target.Load())
+	if o.kind == nodeKind { // they are few, and would hold a large buffer all the time
+		target = minPack
+	}
 	size := len(p.body) + lengthSize + len(o.refs)*referenceSize + len(o.stored)
 	if p.pack != nil && (p.scope != scope || size+p.weight() > target || len(p.entries) == maxPackEntries) {
 		if err := w.send(ctx, p); err != nil {
@@ -62,6 +66,9 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 		}
 	} else if room := sealedSize(padded(target)); size > minPack/2 && cap(p.body) < room {
 		p.body = append(make([]byte, 0, room), p.body...) // in one step: growing leaves much garbage
+		if w.release == nil {
+			w.release = boundGarbage()
+		}
 	}
 	if p.pack == nil {
 		p.pack = &pack{scope: scope, kind: o.kind, created: created}
@@ -81,6 +88,9 @@ func (w *packer) send(ctx context.Context, p *openPack) error {
 	full := *p
 	select {
 	case buffer := <-w.buffers:
+		if full.kind == nodeKind { // it keeps its small buffer
+			full.body, buffer = append(buffer, full.body...), full.body[:0]
+		}
 		*p = openPack{body: buffer}
 	case <-ctx.Done():
 		return ctx.Err()
@@ -136,12 +146,20 @@ func (w *packer) flush(ctx context.Context) ([]*pack, error) {
 				return nil, err
 			}
 		}
+		p.body = nil
 	}
 	w.puts.Wait()
+	for range parallelPuts { // reading back needs the memory
+		<-w.buffers
+		w.buffers <- nil
+	}
 	return w.written, context.Cause(w.ctx)
 }
 
 func (w *packer) close() {
 	w.fail(nil)
 	w.puts.Wait()
+	if w.release != nil {
+		w.release()
+	}
 }
