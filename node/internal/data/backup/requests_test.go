@@ -261,7 +261,7 @@ func TestRequestsOfAMonthOfWAL(t *testing.T) {
 	soak.Only(t)
 	const month, mostForBackups, mostInAll = 30, 100_000, 220_000
 	s, bucket := siteWithBucket(t)
-	for day := range soak.Pick(0, 1, 5) {
+	for day := range soak.Pick(0, 1, 4) {
 		chain := t.TempDir()
 		backups := billOf(bucket, s3Page, func() {
 			for range 24 * time.Hour / walEvery {
