@@ -41,3 +41,14 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 	}
 	return growth.Load(), err
 }
+
+// Lacking returns the plain bytes of the chunks that an outline names, and the store does not have.
+func (s *Store) Lacking(ctx context.Context, root ID) (bytes int64, err error) {
+	err = s.eachChunk(ctx, root, func(_ string, l tree.Leaf) error {
+		if !s.packs.touch(l.ID) {
+			bytes += int64(l.Bytes)
+		}
+		return nil
+	})
+	return bytes, err
+}

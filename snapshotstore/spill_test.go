@@ -43,6 +43,9 @@ func TestAStreamSpillsInParcels(t *testing.T) {
 	if kept := here.Stats().Disk; parcels != 1 || kept < room || kept > 2*room {
 		t.Errorf("%d parcels, and %d bytes in the store", parcels, kept)
 	}
+	if lacking, err := here.Lacking(t.Context(), info.Root); err != nil || lacking < parcelBytes+2*room || lacking > parcelBytes+4*room-room/2 {
+		t.Errorf("the store lacks %d bytes: %v", lacking, err)
+	}
 	written, err := far.PutState(t.Context(), files(t, map[string]string{"rows": rows, "schema": "small"}), StateOptions{Key: &streamedKey, Quiet: true})
 	if err != nil || written.Content != info.Content || written.Totals != info.Totals {
 		t.Errorf("as files it is %+v, as a stream %+v: %v", written, info, err)

@@ -108,6 +108,9 @@ func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end segm
 
 // BaseBackup writes a tar archive of the running primary. It needs the WAL from a Cut before it to one after it.
 func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
+	if err := s.WriteConf(copyingFile, ""); err != nil {
+		return err
+	}
 	c := s.Command("pg_basebackup", "--pgdata=-", "--format=tar", "--wal-method=none", "--checkpoint=fast", "--no-manifest")
 	c.Stdout = w
 	return runner.Run(ctx, c)

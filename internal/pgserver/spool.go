@@ -14,6 +14,8 @@ import (
 const (
 	spoolName   = "spool"
 	spoolScript = "spool.sh"
+	// copyingFile says that a base backup is under way, which needs all WAL since its start.
+	copyingFile = "copying"
 	// archiveCommand runs in PGDATA.
 	archiveCommand = "exec /bin/sh ../conf/" + spoolScript + " %p %f"
 )
@@ -28,7 +30,8 @@ read -r lineage < ` + lineageFile + `
 from=$1 spool=../` + spoolName + `
 to=$spool/$lineage-$2
 set -- $(du -sk $spool 2>/dev/null) $(stat -f -c '%S %b %a' $spool)
-stuck() { [ -n "$(find $spool -type f -mmin +10 2>/dev/null)" ]; }
+finds() { [ -n "$(find "$@" 2>/dev/null)" ]; }
+stuck() { finds $spool -type f -mmin +10 && ! finds ../conf/` + copyingFile + ` -mtime -1; }
 if [ $(($1 * 1024 / $3)) -gt $(($4 / 4 < $5 ? $4 / 4 : $5)) ] || { [ $5 -lt $((reserve / $3)) ] && [ $1 -gt $((reserve / 4096)) ] && stuck; }; then
 	echo "the spool of WAL is full, and is emptied: the archive will have a gap" >&2
 	find $spool -type f -delete
@@ -63,8 +66,9 @@ func (l Layout) hasSpooled(lineage string, g segment) bool {
 }
 
 // PruneSpool removes the segments of other lineages, and those up to the one that archived names for the data's lineage. It
-// returns how many are left.
+// returns how many are left. No base backup may be under way.
 func (l Layout) PruneSpool(archived func(lineage string) string) (left int, err error) {
+	_ = os.Remove(l.Conf(copyingFile))  // mostly there is none
 	files, err := os.ReadDir(l.Spool()) // before the lineage is read, which a restore may change
 	if err != nil || len(files) == 0 {
 		return 0, err

@@ -39,8 +39,12 @@ func TestAStuckSpoolLeavesTheReserve(t *testing.T) {
 	}
 	for i, step := range []struct {
 		freeKiB, waited string
+		copying         bool
 		want            int
-	}{{"9000", "1 hour", 1}, {"9000", "1 hour", 2}, {"1500", "1 minute", 3}, {"1500", "1 hour", 1}} {
+	}{{"9000", "1 hour", false, 1}, {"9000", "1 hour", false, 2}, {"1500", "1 minute", false, 3}, {"1500", "1 hour", true, 4}, {"1500", "1 hour", false, 1}} {
+		if step.copying && s.WriteConf(copyingFile, "") != nil {
+			t.Fatal("no mark of a base backup")
+		}
 		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+spoolProgram, "sh", "wal", segment{1, uint64(i)}.String())
 		cmd.Dir, cmd.Env = s.Data(), []string{"PATH=" + bin + ":/bin", "FREE=" + step.freeKiB, "WAITED=" + step.waited, "reserve=2048000"}
 		out, err := cmd.CombinedOutput()

@@ -38,10 +38,14 @@ func (d Disk) CrowdedBy(bytes int64) bool { return bytes > max(d.Free-Comfort(d.
 
 // Spills reports whether the rest of a dump or a chain, of which the store has so many bytes, goes to a remote. That begins well
 // below Comfort, so that history gives way first. A small database stays as long as it can, since it would free nothing.
-func (d Disk) Spills(stored int64) bool {
-	tight, large := d.Free < (Comfort(d.Size)+Reserve(d.Size))/2, stored > d.Size/50
-	return stored > Small && (tight && large || d.Left() < Small)
+// passing is what other work will soon free again.
+func (d Disk) Spills(stored, passing int64) bool {
+	tight, large := d.Free+passing < (Comfort(d.Size)+Reserve(d.Size))/2, stored > d.Size/50
+	return stored > Small && tight && large || d.MustSpill(stored)
 }
+
+// MustSpill is Spills for a dump whose service is stopped, and would wait for the upload.
+func (d Disk) MustSpill(stored int64) bool { return stored > Small && d.Left() < Small }
 
 // Place is where a new snapshot is kept.
 type Place int

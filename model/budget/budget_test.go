@@ -31,14 +31,14 @@ func TestAStreamSpillsAfterHistoryAndBeforeTheReserve(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		size := rapid.Int64Range(64<<20, 1<<42).Draw(t, "size")
 		d, stored := Disk{size, rapid.Int64Range(0, size).Draw(t, "free")}, rapid.Int64Range(0, size).Draw(t, "stored")
-		if d.Overdrawn(stored) && !d.Spills(stored) {
+		if d.Overdrawn(stored) && (!d.Spills(stored, size) || !d.MustSpill(stored)) {
 			t.Fatal("it is ended though a remote would take it")
 		}
-		if d.Spills(stored) && d.Free >= Comfort(size) {
+		if d.Spills(stored, 0) && d.Free >= Comfort(size) {
 			t.Fatal("it spills while history stays")
 		}
 	})
-	if d := (Disk{20 * gib, 3 * gib}); d.Spills(100<<20) || !d.Spills(gib) {
-		t.Error("on a disk that is 85 % full, only a large database leaves")
+	if d := (Disk{20 * gib, 3 * gib}); d.Spills(100<<20, 0) || !d.Spills(gib, 0) || d.Spills(gib, gib) || d.MustSpill(gib) {
+		t.Error("on a disk that is 85 % full, only a large database leaves, and not for a drill or while it is stopped")
 	}
 }

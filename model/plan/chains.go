@@ -16,6 +16,8 @@ const (
 	ArchiveEvery = time.Minute
 	// retryBadChain is the least age at which a bad chain is replaced: a damaged server gives one after the other.
 	retryBadChain = time.Hour
+	// remotePatience is how long WAL waits for the remote that has its chain. A new chain elsewhere leaves a gap.
+	remotePatience = time.Hour
 	// A snapshot with a target is kept so long for its restore, and there are at most maxTargeted.
 	keepTargeted = 6 * time.Hour
 	maxTargeted  = 4
@@ -66,6 +68,11 @@ func OpenChain(s *state.State, component, lineage string) (head state.Snapshot, 
 // GrowsOnRemote reports whether a remote holds a chain, and still takes more of it.
 func GrowsOnRemote(s *state.State, chain state.Snapshot) bool {
 	return slices.ContainsFunc(HoldingRemotes(s, chain.CustodyKey()), func(r state.Remote) bool { return r.Name == chain.Remote })
+}
+
+// ChainStranded reports whether a chain whose remote has been failing since a time is to be followed by one elsewhere.
+func ChainStranded(failingSince, now time.Time) bool {
+	return !failingSince.IsZero() && now.Sub(failingSince) > remotePatience
 }
 
 // BaseBackupDue reports whether a chain is to be followed by a new one.

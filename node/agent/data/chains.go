@@ -119,8 +119,7 @@ func (d *Store) withFiles(ctx context.Context, of state.Snapshot, files func(io.
 	if err != nil {
 		return of, err
 	}
-	// WAL is urgent, for it takes more room in the spool than in the store.
-	st := stream{after: of, extends: true, urgent: true, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	st := stream{after: of, kind: extension, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		if err := draft.BeginWith(ctx, base, func(w io.Writer) error { return d.Export(ctx, of, "", w) }); err != nil {
 			return Dumped{}, err
 		}

@@ -41,6 +41,8 @@ type Config struct {
 	Log  *slog.Logger
 	// MakeRoom has history give way until so many bytes fit, as far as it can. Optional.
 	MakeRoom func(ctx context.Context, bytes int64)
+	// Stages is the directory of all stages, whose room is soon free again. Optional.
+	Stages string
 }
 
 // Keys provides the keys that encrypt snapshots.
@@ -65,6 +67,7 @@ type Store struct {
 	warm        sync.Map // warmCopy by component
 	unsent      sync.Map // the keys are IDs of snapshots whose last changes have yet to reach their remote
 	doubted     sync.Map // components whose next stream assumes nothing about what its remote has
+	refused     sync.Map // refusal by component
 	readThrough sync.Map // by Stage, the ID of the snapshot that PrepareLoad has just found whole
 }
 

@@ -250,18 +250,3 @@ func (d *Store) compareAsStream(ctx context.Context, snap state.Snapshot) error 
 
 // Hold keeps in the store what is fetched from now on, until release.
 func (d *Store) Hold() (release func()) { return d.cfg.Objects.Hold().Release }
-
-// FetchCopy is Fetch for a node that is to be a holder, within the disk's budget.
-func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
-	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // Fetch meets that error too
-		return d.Fetch(ctx, s, snap)
-	}
-	need := snap.Stored
-	if snap.Remote != "" && !d.holdsAny(s, snap) { // each try in vain would be paid for
-		need = snap.Size
-	}
-	if err := d.admit(ctx, dataDir, need); err != nil {
-		return err
-	}
-	return withinBudget(ctx, dataDir, nil, func(ctx context.Context) error { return d.Fetch(ctx, s, snap) })
-}

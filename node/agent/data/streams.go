@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/budget"
@@ -15,14 +16,20 @@ import (
 // Dumps, base backups and WAL pass into the store as their server writes them. Their size is known only at the end, so they
 // spill to a remote from the moment that the disk gets tight. That remote then holds the snapshot.
 
+type streamKind int
+
+// All but the first may use the services' part of the disk.
+const (
+	ofRunning streamKind = iota
+	ofStopped            // a move or a restore waits for it
+	extension            // it has all files of the snapshot before; WAL takes more room in the spool than in the store
+)
+
 // stream is a snapshot in the making that is read from a server.
 type stream struct {
 	// after is the newest snapshot of the same state; without one it only names the state.
 	after state.Snapshot
-	// extends says that the new snapshot has all files of after.
-	extends bool
-	// urgent lets it use the services' part of the disk.
-	urgent bool
+	kind  streamKind
 	// fill may be called a second time, with another draft.
 	fill func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error)
 }
@@ -50,16 +57,18 @@ type spiller struct {
 }
 
 // begins implements snapshotstore.Spill for the disk at dir.
-func (p *spiller) begins(dir string, stored int64) (bool, error) {
+func (p *spiller) begins(dir string, stored int64, staged func() int64) (bool, error) {
 	space, err := disk.SpaceAt(dir)
-	if p.extends {
+	if p.kind == extension {
 		stored += p.after.Size
 	}
 	switch {
 	case err != nil || p.begun:
+	case p.remote != "" && p.kind == ofStopped:
+		p.begun = space.Disk().MustSpill(stored)
 	case p.remote != "":
-		p.begun = space.Disk().Spills(stored)
-	case !p.urgent && space.Disk().Overdrawn(stored):
+		p.begun = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first spares a walk
+	case p.kind == ofRunning && space.Disk().Overdrawn(stored):
 		err = overdrawn(stored, space.Free+stored)
 	}
 	return p.begun, err
@@ -76,13 +85,14 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 		return Dumped{}, err
 	}
 	defer draft.Close()
+	staged := sync.OnceValue(func() int64 { return disk.Used(ctx, d.cfg.Stages) })
 	to := snapshotstore.Spill{
-		Begins: func(stored int64) (bool, error) { return p.begins(d.cfg.Objects.Dir(), stored) },
+		Begins: func(stored int64) (bool, error) { return p.begins(d.cfg.Objects.Dir(), stored, staged) },
 		Send: func(parcel snapshotstore.ID) error {
 			return d.deposit(ctx, p, state.Snapshot{System: p.after.System, Service: p.after.Service, Container: p.after.Container, ID: parcel.String()}, true)
 		},
 	}
-	if _, doubted := d.doubted.Load(component); !doubted && !p.extends && p.after.Remote == p.remote {
+	if _, doubted := d.doubted.Load(component); !doubted && p.kind != extension && p.after.Remote == p.remote {
 		to.Sent, _ = snapshotstore.ParseID(p.after.ID) // zero if there is none
 	}
 	draft.SpillTo(ctx, to)
@@ -93,7 +103,7 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 	}
 	if err != nil {
 		draft.Discard()
-	} else if !p.extends {
+	} else if p.kind != extension {
 		d.doubted.Delete(component)
 	}
 	return out, err
@@ -118,7 +128,11 @@ func newestOr(s *state.State, t Target) state.Snapshot {
 
 // dumpStream is dump for a module that needs no room for its rows.
 func (d *Store) dumpStream(ctx context.Context, s *state.State, t Target, module activate.StreamDumper, users Users) (Dumped, error) {
-	return d.putStream(ctx, stream{after: newestOr(s, t), urgent: users == Ended, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	kind := ofRunning
+	if users == Ended {
+		kind = ofStopped
+	}
+	return d.putStream(ctx, stream{after: newestOr(s, t), kind: kind, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		dir, err := t.Stage.empty("dump")
 		if err != nil {
 			return Dumped{}, err

@@ -36,7 +36,7 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 		return state.Snapshot{}, err
 	}
 	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
-		if staysThere := len(snap.Holders) == 0 && snap.System == req.System && plan.GrowsOnRemote(s, snap); staysThere {
+		if staysThere := !slices.Contains(snap.Holders, r.cfg.Node) && snap.System == req.System && plan.GrowsOnRemote(s, snap); staysThere {
 			return snap, nil
 		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)

@@ -16,12 +16,13 @@ import (
 // chainWork is one turn of an archiver.
 type chainWork struct {
 	*Manager
-	state  *state.State
-	target data.Target
-	server engine.ChainSource
-	cut    engine.Cut
-	head   state.Snapshot // of the open chain; no ID: there is none
-	gap    time.Time      // where a chain ends that cannot be continued
+	state    *state.State
+	target   data.Target
+	server   engine.ChainSource
+	cut      engine.Cut
+	head     state.Snapshot // of the open chain; no ID: there is none
+	gap      time.Time      // where a chain ends that cannot be continued
+	stranded bool           // adding WAL has failed for long, and no base backup has just failed
 }
 
 // extent is how much a turn does.
@@ -35,7 +36,7 @@ const (
 
 // addToChain adds the newest WAL to the server's chain. It then begins a new one, if it must or is told to.
 func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, how extent, label func(*state.Snapshot)) (state.Snapshot, error) {
-	w, base := &chainWork{Manager: m}, how == withBase
+	w, base := &chainWork{Manager: m, stranded: plan.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == withBase
 	err := w.open(ctx, r, how)
 	if err == nil && base {
 		err = w.extend(ctx, nil)
@@ -84,6 +85,10 @@ func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) err
 		return nil
 	}
 	next, err := w.cfg.Store.Extend(ctx, w.cfg.Cluster.State(), w.server, w.head, w.cut)
+	if w.stranded && errors.As(err, new(data.RemoteError)) { // it stays open if no new one finds room
+		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
+		return nil
+	}
 	if errors.Is(err, engine.ErrGap) {
 		w.cfg.Emit(api.EventArchiveGap, w.target.Spec, "its archive cannot be continued after %s, so a base backup is taken: %v", w.head.Archive.Until.UTC().Format(time.RFC3339), err)
 		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
