@@ -9,15 +9,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const (
 	databaseDisk = 640 << 20
-	// addScans makes 32 MiB that do not compress.
+	scanBytes    = 32 << 20
+	// addScans makes scanBytes that do not compress.
 	addScans = `CREATE TABLE scan AS SELECT i, string_agg(sha512(int4send(i * 1024 + j)), '') AS image FROM generate_series(1, 512) i, generate_series(1, 1024) j GROUP BY i`
 	sumScans = `SELECT md5(string_agg(md5(image), '' ORDER BY i)) FROM scan`
 )
@@ -47,13 +48,19 @@ func streamedSnapshot(t *testing.T, n *Node, service string) api.Snapshot {
 	return all[0]
 }
 
+func (s *photoSite) losePacks() {
+	bucket := s.s3.Open(s.t, remote.Options{})
+	packs, err := bucket.List(s.t.Context(), "packs/")
+	succeeded(s.t, err)
+	for _, pack := range packs {
+		succeeded(s.t, bucket.Delete(s.t.Context(), pack.Name))
+	}
+}
+
 func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	n := real(t, 1, WithDisk(databaseDisk)).Node(0)
-	baseBackupEvery := func(every string) {
-		deployed(t, n.DeployDir(carriedModel(t, carrierService(fmt.Sprintf("state { every = %q }", every))+carriedClient)))
-	}
-	baseBackupEvery("24h")
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
 	scans, err := clientSQL(t, n, addScans+";"+sumScans)
 	succeeded(t, err)
 	restores := func(items int, what ...string) {
@@ -73,21 +80,26 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 
 	site := &photoSite{t: t, n: n}
 	site.addBucket(n)
-	dump := streamedSnapshot(t, n, "db")
-	streamedSnapshot(t, n, "postgres") // the chain leaves the disk, and goes on
+	first := streamedSnapshot(t, n, "postgres") // the chain leaves the disk, and goes on
+	streamedSnapshot(t, n, "db")
+	deployed(t, cli(t, n, "backup", "run"))
 
-	began := time.Now()
-	baseBackupEvery("10s")
-	Await(t, "a streamed base backup", 2*smokeTimeout, func() error {
+	// The remote loses the only copies, so both are streamed anew.
+	Await(t, "an empty store", 2*smokeTimeout, func() error {
 		leaveFree(t, n, 13)
-		all, err := n.API().Snapshots(t.Context(), "", "postgres")
-		if err == nil && (all[0].CoversFrom.Before(began) || all[0].Remote == "") {
-			err = fmt.Errorf("the newest is %+v", all[0])
+		var disks []api.NodeDisk
+		err := n.Query(t.Context(), &disks, "df")
+		if err == nil && disks[0].Store > scanBytes/2 {
+			err = fmt.Errorf("it has %d bytes", disks[0].Store)
 		}
 		return err
 	})
-	baseBackupEvery("24h")
-	streamedSnapshot(t, n, "postgres")
+	site.losePacks()
+	says(t, cli(t, n, "backup", "check"), 1)
+	if next := streamedSnapshot(t, n, "postgres"); !next.CoversFrom.After(first.CoversUntil) {
+		t.Fatalf("a chain without its base backup goes on: %+v", next)
+	}
+	dump := streamedSnapshot(t, n, "db")
 
 	// WAL waits while the remote is away.
 	leaveFree(t, n, 100)
@@ -96,9 +108,9 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 	at := timeBefore(t, n, "TRUNCATE item, scan")
 	says(t, cli(t, n, "snapshot", "postgres"), 1, "remote far")
 	site.bucket.Set(nil)
-	deployed(t, cli(t, n, "backup", "run"))
-	if events := cli(t, n, "events", "--tail", "1000").Stdout; strings.Contains(events, "cannot be continued") {
-		t.Errorf("the archive has a gap:\n%s", events)
+	deployed(t, cli(t, n, "snapshot", "postgres"))
+	if events := cli(t, n, "events", "--tail", "1000").Stdout; strings.Count(events, "cannot be continued") != 1 {
+		t.Errorf("only the loss may leave a gap:\n%s", events)
 	}
 	restores(1001, "postgres", "--at", at)
 	restores(1000, fmt.Sprint("db@", dump.Generation))

@@ -8,12 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// mostComfort bounds Comfort: on a large disk, a quarter is more than services need at short notice.
-const mostComfort = 10 << 30
-
-// Comfort returns the free bytes of a disk below which history gives way, and new snapshots go straight to a remote.
-func Comfort(size int64) int64 { return min(size/4, mostComfort) }
-
 // HoldingRemotes returns the remotes that may hold a component's snapshots in place of a node, those that work first.
 func HoldingRemotes(s *state.State, component string) []state.Remote {
 	var working, failing []state.Remote
@@ -69,8 +63,8 @@ func MayEvict(s *state.State, node string, snap state.Snapshot) bool {
 		return false
 	}
 	head, _ := s.NewestSnapshot(component, state.Snapshot.IsChain)
-	grows := snap.IsChain() && snap.Archive.Chain == head.Archive.Chain
-	return !grows && (isCustodian || !servesNextTakeOver(s, snap))
+	growsHere := snap.IsChain() && snap.Archive.Chain == head.Archive.Chain && head.Remote == ""
+	return !growsHere && (isCustodian || !servesNextTakeOver(s, snap))
 }
 
 // servesNextTakeOver reports whether a snapshot is the one that copies are for, or the verified one behind it.

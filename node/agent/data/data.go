@@ -66,7 +66,6 @@ type Store struct {
 	remotes     Remotes  // nil: all snapshots stay in the cluster
 	warm        sync.Map // warmCopy by component
 	unsent      sync.Map // the keys are IDs of snapshots whose last changes have yet to reach their remote
-	doubted     sync.Map // components whose next stream assumes nothing about what its remote has
 	refused     sync.Map // refusal by component
 	readThrough sync.Map // by Stage, the ID of the snapshot that PrepareLoad has just found whole
 }

@@ -30,7 +30,7 @@ type stream struct {
 	// after is the newest snapshot of the same state; without one it only names the state.
 	after state.Snapshot
 	kind  streamKind
-	// fill may be called a second time, with another draft.
+	// fill may be called again, with another draft.
 	fill func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error)
 }
 
@@ -44,6 +44,11 @@ func (d *Store) putStream(ctx context.Context, st stream) (Dumped, error) {
 		if at == budget.Store {
 			return d.spill(ctx, &spiller{stream: st})
 		}
+		if st.kind != extension && st.after.Remote == remote {
+			if out, err := d.spill(ctx, &spiller{stream: st, remote: remote, has: st.after.ID}); !errors.Is(err, snapshotstore.ErrMissing) {
+				return out, err
+			}
+		}
 		return d.spill(ctx, &spiller{stream: st, remote: remote})
 	})
 }
@@ -52,6 +57,7 @@ func (d *Store) putStream(ctx context.Context, st stream) (Dumped, error) {
 type spiller struct {
 	stream
 	remote string // "": nothing may spill
+	has    string // the ID of a snapshot that the remote is taken to have; may be ""
 	begun  bool
 	sent   int64
 }
@@ -75,8 +81,7 @@ func (p *spiller) begins(dir string, stored int64, staged func() int64) (bool, e
 }
 
 func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
-	component := p.after.CustodyKey()
-	key, err := d.Key(ctx, component)
+	key, err := d.Key(ctx, p.after.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
 	}
@@ -92,9 +97,7 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 			return d.deposit(ctx, p, state.Snapshot{System: p.after.System, Service: p.after.Service, Container: p.after.Container, ID: parcel.String()}, true)
 		},
 	}
-	if _, doubted := d.doubted.Load(component); !doubted && p.kind != extension && p.after.Remote == p.remote {
-		to.Sent, _ = snapshotstore.ParseID(p.after.ID) // zero if there is none
-	}
+	to.Sent, _ = snapshotstore.ParseID(p.has) // zero if there is none
 	draft.SpillTo(ctx, to)
 	out, err := p.fill(draft, key)
 	if err == nil && p.begun {
@@ -103,8 +106,6 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 	}
 	if err != nil {
 		draft.Discard()
-	} else if p.kind != extension {
-		d.doubted.Delete(component)
 	}
 	return out, err
 }
@@ -113,7 +114,6 @@ func (d *Store) deposit(ctx context.Context, p *spiller, snap state.Snapshot, is
 	snap.Remote = p.remote
 	sent, err := d.remotes.Deposit(ctx, snap, isParcel)
 	if p.sent += sent; err != nil {
-		d.doubted.Store(snap.CustodyKey(), nil)
 		return RemoteError{err}
 	}
 	return nil

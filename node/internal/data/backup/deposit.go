@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // The leader's end of a Depot.
@@ -65,6 +67,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	if err != nil {
 		return 0, err
 	}
+	m.sweepStreamed(s) // a step of a chain is in State only until the next
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
 	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
@@ -94,6 +97,9 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 		_, err = w.propose(ctx, state.EvictSnapshot{Key: kept.Key(), ID: kept.ID, Node: node, Remote: name, Claim: w.claim})
 		return err
 	})
+	if isLost := unreadable(err) && !remoteFails(err) && !errors.As(err, new(*snapshotstore.SourceError)); isLost {
+		err = &api.Error{Code: api.CodeNotFound, Message: err.Error()}
+	}
 	return sent, err
 }
 
@@ -150,25 +156,34 @@ func depositOf(snap state.Snapshot) (repository.Deposit, error) {
 
 // deposits returns what the remote must keep beside its backups.
 func (w *worker) deposits(ctx context.Context) (all []repository.Deposit, _ error) {
+	w.sweepStreamed(w.cfg.Replica.State())
+	var snaps []state.Snapshot
+	for key := range w.streamed.Range { // before State is read, so that one which is swept meanwhile is in that
+		if snap := key.(*state.Snapshot); snap.Remote == w.remote.Name {
+			snaps = append(snaps, *snap)
+		}
+	}
 	s, err := w.cfg.Replica.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	snaps := s.OnRemote(w.remote.Name)
-	for key, at := range w.streamed.Range {
-		snap := key.(*state.Snapshot)
-		if recorded, _ := s.SnapshotByID(snap.CustodyKey(), snap.ID); recorded.Remote == snap.Remote || time.Since(at.(time.Time)) > streamedLasts {
-			w.streamed.Delete(key)
-		} else if snap.Remote == w.remote.Name {
-			snaps = append(snaps, *snap)
-		}
-	}
+	snaps = append(snaps, s.OnRemote(w.remote.Name)...)
 	for _, snap := range snaps {
 		if d, err := depositOf(snap); err == nil { // what is no id names nothing
 			all = append(all, d)
 		}
 	}
 	return all, nil
+}
+
+// sweepStreamed forgets the deposits that have arrived in State, or never will.
+func (m *Manager) sweepStreamed(s *state.State) {
+	for key, at := range m.streamed.Range {
+		snap := key.(*state.Snapshot)
+		if recorded, _ := s.SnapshotByID(snap.CustodyKey(), snap.ID); recorded.Remote == snap.Remote || time.Since(at.(time.Time)) > streamedLasts {
+			m.streamed.Delete(key)
+		}
+	}
 }
 
 // writeOff gives up the snapshots with these keys, which are damaged on the remote.

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -87,11 +88,20 @@ func (d Depot) ask(ctx context.Context, q DepositRequest) (int64, error) {
 	sent, err := CallDeposit.OnLeader(ctx, d.Cluster, q, func(ctx context.Context, q DepositRequest) (int64, error) {
 		return d.Manager.Deposit(ctx, d.Cluster.Self, q)
 	})
+	if api.CodeOf(err) == api.CodeNotFound {
+		err = lostError(err.Error())
+	}
 	if err != nil {
 		return 0, fmt.Errorf("remote %s: %w", q.Snapshot.Remote, err)
 	}
 	return sent, nil
 }
+
+// lostError says that neither the remote nor a node has a part of a snapshot. Waiting does not help.
+type lostError string
+
+func (e lostError) Error() string { return string(e) }
+func (e lostError) Unwrap() error { return snapshotstore.ErrMissing }
 
 // Sources returns the nodes that hold a snapshot, and last its remote.
 func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
