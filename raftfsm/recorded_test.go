@@ -178,6 +178,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordRewiring()
 	s.recordReplicas()
 	s.recordReloads()
+	s.recordTrialSecrets()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)

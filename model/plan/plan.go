@@ -496,6 +496,9 @@ type Draft struct {
 	Failed   state.Fault
 	// Recovered are the states that a generation of state.KindRecover brings along.
 	Recovered []state.RecoveredState
+	// Secrets and WithdrawsSecrets are as in state.Part and state.Begin.
+	Secrets          []state.SetSecret
+	WithdrawsSecrets bool
 }
 
 // PartBytes bounds a Part's encoding.
@@ -505,7 +508,8 @@ const PartBytes = 256 << 10
 func (p Plan) Commands(pr Draft) []state.Command {
 	begin := state.Begin{Proposal: pr.ID, System: p.System, Base: p.Base, Kind: pr.Kind, Excluded: pr.Excluded,
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
-		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant}
+		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
+		WithdrawsSecrets: pr.WithdrawsSecrets}
 	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.changes(p)
 	s.ingresses(p)
@@ -524,6 +528,10 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	}
 	for _, name := range state.SortedKeys(p.Policies) {
 		s.policy(name, p.Policies[name])
+	}
+	for _, c := range pr.Secrets {
+		s.room(encodedSize(c))
+		s.cur.Secrets = append(s.cur.Secrets, c)
 	}
 	for _, r := range pr.Recovered {
 		s.room(encodedSize(r))

@@ -81,6 +81,10 @@ func (t *tx) commit(c Commit) Result {
 		t.s.Pending = t.s.Pending.Delete(c.Proposal)
 		return refuse(ErrStale, "%s", why)
 	}
+	if res := commitSecrets(t.s, p); res.Code != OK {
+		t.s.Pending = t.s.Pending.Delete(c.Proposal)
+		return res
+	}
 	res := t.makeGeneration(p)
 	t.remember(c.Proposal, res)
 	dropPending(t.s, p.Begin.System)
@@ -318,6 +322,7 @@ func (t *tx) finish(c Finish) Result {
 		sys.Settled, in.Retries = in.Number, 0
 		t.s.Systems = t.s.Systems.Set(sys.Name, sys)
 		settlePublished(t.s, sys)
+		settleSecrets(t.s, in)
 	}
 	in.Outcome, in.Reason, in.Next, in.Abort = c.Outcome, c.Reason, c.Next, ""
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)

@@ -186,6 +186,8 @@ type Begin struct {
 	Scaled map[string]int `cbor:"18,keyasint,omitempty"`
 	// Transplant is that of the new intent's Source.
 	Transplant *Transplant `cbor:"19,keyasint,omitempty" json:",omitempty"`
+	// WithdrawsSecrets says that the generation was composed WithoutTrialSecrets. Since Version 15.
+	WithdrawsSecrets bool `cbor:"20,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.
@@ -212,6 +214,8 @@ type Part struct {
 	Rewires []Rewire `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// Reloads count since Version 13.
 	Reloads []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
+	// Secrets are set with the generation, on trial. Since Version 15.
+	Secrets []SetSecret `cbor:"70,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 	// If any part has IngressChanges, the Ingresses of all parts replace those of the system. Since Version 9.

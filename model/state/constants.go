@@ -83,6 +83,9 @@ const RecoverVersion = 7
 // sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
 const sqlRightsVersion = 7
 
+// TrialSecretsVersion is the first version of State in which a generation sets and withdraws secrets.
+const TrialSecretsVersion = 15
+
 // DrillVersion is the first version of State that has drills.
 const DrillVersion = 7
 

@@ -13,7 +13,11 @@ import (
 type Secret struct {
 	System   string          `cbor:"1,keyasint"`
 	Name     string          `cbor:"2,keyasint"`
-	Versions []SecretVersion `cbor:"3,keyasint"` // the newest last; at most MaxSecretVersions
+	Versions []SecretVersion `cbor:"3,keyasint"` // the present one last; at most MaxSecretVersions
+	// OnTrial says that a deploy has set the present version, and has not settled. Earlier is the version that it has
+	// replaced; 0 = the secret is new. Since Version 15.
+	OnTrial bool   `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	Earlier uint64 `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
 // SecretVersion is one value of a secret.
@@ -92,6 +96,15 @@ func (s Secret) Newest() SecretVersion {
 	return s.Versions[len(s.Versions)-1]
 }
 
+// NextNumber returns the number for another value. That of a withdrawn version is not used again: it is in the keys of instances.
+func (s Secret) NextNumber() uint64 {
+	var highest uint64
+	for _, v := range s.Versions {
+		highest = max(highest, v.Number)
+	}
+	return highest + 1
+}
+
 // Version returns the version with the given number.
 func (s Secret) Version(number uint64) (SecretVersion, bool) {
 	i := slices.IndexFunc(s.Versions, func(v SecretVersion) bool { return v.Number == number })
@@ -101,7 +114,7 @@ func (s Secret) Version(number uint64) (SecretVersion, bool) {
 	return s.Versions[i], true
 }
 
-// SetSecret gives a secret another value, as the version after the newest one.
+// SetSecret gives a secret another value, under its NextNumber.
 type SetSecret struct {
 	System  string        `cbor:"1,keyasint"`
 	Name    string        `cbor:"2,keyasint"`
@@ -132,36 +145,43 @@ func (SetSecret) command()    {}
 func (RemoveSecret) command() {}
 func (SealSecrets) command()  {}
 
-func (t *tx) setSecret(c SetSecret) Result {
+func (t *tx) setSecret(c SetSecret) Result { return putSecret(t.s, c, false) }
+
+func putSecret(s *State, c SetSecret, onTrial bool) Result {
 	key := SecretKey(c.System, c.Name)
-	have := t.s.Secrets.At(key)
+	have := s.Secrets.At(key)
 	newest := have.Newest()
 	switch {
-	case t.s.Version < 3:
+	case s.Version < 3:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case !ValidSystem(c.System) || !ValidSecret(c.Name) && !IsMadeSecret(c.Name):
 		return refuse(ErrInvalid, "%q cannot be the name of a secret", c.Name)
 	case newest.Number == c.Version.Number && bytes.Equal(newest.Box, c.Version.Box):
 		return Result{} // the same proposal again
-	case c.Version.Number != newest.Number+1:
+	case c.Version.Number != have.NextNumber():
 		return refuse(ErrStale, "secret %s was changed by somebody else: its version is %d now", c.Name, newest.Number)
 	case len(c.Version.Box) > MaxSecret+secretSlack:
 		return refuse(ErrLimit, "a secret has at most %d KB", MaxSecret>>10)
-	case len(have.Versions) == 0 && t.s.Secrets.Len() >= MaxSecrets:
+	case len(have.Versions) == 0 && s.Secrets.Len() >= MaxSecrets:
 		return refuse(ErrLimit, "there are %d secrets, the most there may be: remove some", MaxSecrets)
 	}
-	used := map[uint64]bool{}
-	for r := range t.s.SystemRefs(c.System) {
+	next := Secret{System: c.System, Name: c.Name, OnTrial: onTrial}
+	if onTrial {
+		next.Earlier = have.settledNumber()
+	}
+	used := map[uint64]bool{next.Earlier: true}
+	for r := range s.SystemRefs(c.System) {
 		used[r.Spec.Secrets[c.Name]] = true
 	}
 	versions := []SecretVersion{}
 	for _, v := range have.Versions[max(0, len(have.Versions)+1-MaxSecretVersions):] {
-		if !used[v.Number] && v.Number < newest.Number { // a concurrent deployment may use the newest one
+		if !used[v.Number] && v.Number != newest.Number { // a concurrent deployment may use the newest one
 			v.Box, v.Key, v.Readers = nil, nil, nil
 		}
 		versions = append(versions, v)
 	}
-	t.s.Secrets = t.s.Secrets.Set(key, Secret{System: c.System, Name: c.Name, Versions: append(versions, c.Version)})
+	next.Versions = append(versions, c.Version)
+	s.Secrets = s.Secrets.Set(key, next)
 	return Result{}
 }
 
