@@ -45,5 +45,6 @@ func (op *operation) abort(ctx context.Context) error {
 	if last.Outcome == api.OutcomeAborted {
 		op.sayf("Aborted; generation %d runs.", last.Status.Generation)
 	}
+	op.warn(last.WayBack)
 	return op.result(d.DeployReply, last.Outcome, last.Why)
 }

@@ -22,13 +22,14 @@ type watcher struct {
 	system string
 
 	track   tracker
-	retreat bool // the end of the intent was announced, its rollback is being watched
+	warned  map[string]bool // see startWarnings
+	retreat bool            // the end of the intent was announced, its rollback is being watched
 }
 
 // watch shows a deployment until it has settled. Its error says why it has not: rolled back, aborted, superseded,
 // the timeout, Ctrl-C, or a node that cannot be reached any more. timeout 0 means none.
 func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deployment, timeout time.Duration) (api.WatchEvent, error) {
-	w := &watcher{console: c, client: node, system: d.System}
+	w := &watcher{console: c, client: node, system: d.System, warned: map[string]bool{}}
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, errTimeout)
@@ -64,7 +65,9 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 			w.sayf("%s", strings.TrimSpace(urls))
 			w.showVisitors(ctx)
 		}
-		w.showStartWarnings(last.Status)
+		for _, line := range w.startWarnings(last.Status, true) {
+			w.sayf("%s", line)
+		}
 	}
 	return last, nil
 }
@@ -88,6 +91,9 @@ func (w *watcher) showUnsaved(ctx context.Context, show progress.Display, since 
 func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Meter) {
 	for _, line := range w.track.observe(ev.Status, w.paint()) {
 		show.Line(line)
+	}
+	for _, line := range w.startWarnings(ev.Status, false) {
+		show.Line(w.hinted(line))
 	}
 	if !w.retreat && (ev.Outcome == api.OutcomeRolledBack || ev.Outcome == api.OutcomeAborted) {
 		w.retreat = true

@@ -1,14 +1,24 @@
 package cli
 
-import "github.com/isonomia-mesh/isonomia/node/api"
+import (
+	"fmt"
 
-// showStartWarnings tells of new versions that have settled although they answered with errors.
-func (w *watcher) showStartWarnings(s api.Status) {
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// startWarnings returns a line for each warning that was not shown yet, such as that a new version answers with errors.
+// Until the deployment has settled, only instances that are starting count.
+func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
-		if in.StartWarning != "" && !in.Obsolete && !told[in.Service] {
-			told[in.Service] = true
-			w.sayf("%s %s on %s: %s. See isonomia logs %[2]s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning))
+		key := in.Service + " " + in.StartWarning
+		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && in.Phase != api.PhaseStarting {
+			continue
+		}
+		if told[in.Service] = true; !w.warned[key] {
+			w.warned[key] = true
+			lines = append(lines, fmt.Sprintf("%s %s on %s: %s. See isonomia logs %[2]s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning)))
 		}
 	}
+	return lines
 }

@@ -60,6 +60,7 @@ func TestCompose_Long(t *testing.T) {
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "secret DB_PASSWORD changed")
 	p.prints("web", "echo $URL; cat /etc/web.conf", "db://me:hush-two@My_DB v2")
 	p.prints("my-db", "cat /data/row /run/secrets/key", "kept hush-two")
+	failedUpdateIsUndone(p)
 
 	p.write("compose.yaml", strings.Replace(composeFile, "environment: DB_PASSWORD", "external: true, name: absent", 1))
 	says(t, p.cli("plan", p.dir), ExitFailed, "compose.yaml:16:", "secrets: [key]", `secret "absent" is not set`)

@@ -52,6 +52,32 @@ func StartDeadline(spec state.Spec, h *state.HealthSpec) time.Duration {
 	return max(spec.StartWait, min(h.StartPeriod+time.Duration(h.Retries)*h.Interval, maxImageWait))
 }
 
+// How long a container may work on its data before its check passes.
+const (
+	setupPatience     = 2 * time.Minute // in a system's first deploy, where a wrong check is likelier than a migration
+	migrationPatience = 30 * time.Minute
+)
+
+// StartPatience is StartDeadline, but longer for a container that can change data. The retries of its check were written
+// for Docker, where they only label it. A migration that is killed may leave data that neither version can use.
+func StartPatience(s *state.State, r state.InstanceSpec, h *state.HealthSpec) time.Duration {
+	deadline := StartDeadline(r.Spec, h)
+	onlyLabels := r.Spec.Launch.Container.Enabled && h != nil && h.Retries > 0 && r.Spec.StartWait == types.StartDeadline
+	switch {
+	case !onlyLabels || !reachesData(s, r):
+		return deadline
+	case hasNeverRun(s, r.System):
+		return max(deadline, setupPatience)
+	}
+	return max(deadline, migrationPatience)
+}
+
+// hasNeverRun also holds after the rollback of a first deploy.
+func hasNeverRun(s *state.State, system string) bool {
+	settled, ok := s.Intent(system, s.Systems.At(system).Settled)
+	return !ok || settled.Kind == state.KindAuto && len(settled.Source.Files) == 0
+}
+
 // checkSupervision refuses what nodes of an earlier release would ignore.
 func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
 	h := s.Health

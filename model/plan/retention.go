@@ -89,7 +89,11 @@ func neededByRollback(s *state.State, system string) map[string]bool {
 	sys := s.Systems.At(system)
 	settled, _ := s.Intent(system, sys.Settled)
 	parent, _ := s.Intent(system, settled.Parent)
-	for _, target := range []state.Intent{parent, settled} {
+	targets := []state.Intent{parent, settled}
+	if beforeFailure, kept := s.Intent(system, settled.Target); kept && settled.Kind == state.KindAuto { // see WayBack
+		targets = append(targets, beforeFailure)
+	}
+	for _, target := range targets {
 		if target.Number == 0 || target.Number == sys.Intent {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
-// that an operator has changed since, or that a changed service uses directly. Each gets its newest snapshot from the
+// that an operator has changed since, or that a changed service uses: see touchedSince. Each gets its newest snapshot from the
 // time of the intent or earlier. lack names the services without such a snapshot.
 func ChooseReturns(s *state.State, system string, target state.Intent) (returns []state.Return, lack []string) {
 	snaps, lack := snapshotsAt(s, system, target)
@@ -66,7 +66,8 @@ func ReturnTo(s *state.State, snap state.Snapshot) state.Return {
 	return state.Return{Service: snap.Service, Container: snap.Container, Snapshot: snap.ID, Timeline: line}
 }
 
-// touchedSince returns the services that operators changed since a generation, and their direct dependencies.
+// touchedSince returns the services that operators changed since a generation, their direct dependencies, and the
+// StatesBehind them that were saved for that change. An older snapshot of those would drop more than the change has written.
 // Adaptations do not count: a node that went down or came back is no reason to distrust data.
 func touchedSince(s *state.State, system string, generation uint64) map[string]bool {
 	touched := map[string]bool{}
@@ -88,8 +89,13 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 				continue // only restarted or moved
 			}
 			touched[r.Service] = true
+			for _, d := range StatesBehind(s, r) {
+				if _, saved := s.NewestOwn(d.CustodyKey(), func(x state.Snapshot) bool { return x.Of <= generation && x.Before > generation }); saved {
+					touched[d.Service] = true
+				}
+			}
 			for _, on := range r.DependsOn {
-				if d := s.Specs.At(on); d.Spec.Type == types.Volume && !slices.Contains(r.Spec.Launch.Writes(), d.Service) {
+				if onlyReads(r, s.Specs.At(on)) {
 					continue // a reader has changed nothing, and no snapshot was taken for it
 				}
 				if s.Specs.At(on).CustodyKey() != r.Carrier { // the server's other databases keep their data

@@ -88,6 +88,11 @@ func newestSecrets(s *state.State, r state.InstanceSpec) bool {
 	return true
 }
 
+// DescribeWithdrawn tells of the secrets that state.WithoutTrialSecrets names.
+func DescribeWithdrawn(names []string) string {
+	return "these secrets get their earlier values back: " + strings.Join(names, ", ")
+}
+
 var (
 	passwordName = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|CREDENTIALS?|(API|ACCESS|PRIVATE|SECRET)_?KEY)$|_PWD$`)
 	passwordURL  = regexp.MustCompile(`://[^/@:\s]*:[^/@\s]+@`)

@@ -414,14 +414,19 @@ func (d *decision) rollback(in state.Intent, ending state.Outcome, why string, f
 	sys := d.s.Systems.At(in.System)
 	target, _ := d.s.Intent(in.System, sys.Settled)
 	specs, _ := plan.IntentInstances(d.s, target)
-	m, diags := plan.ComposeRollback(d.s, in.System, sys.Settled, plan.UndoReturns(d.s, specs))
+	before, withdrawn := state.WithoutTrialSecrets(d.s, in.System)
+	m, diags := plan.ComposeRollback(before, in.System, sys.Settled, plan.UndoReturns(d.s, specs))
 	if diags.HasErrors() {
 		d.stuck(sys, in, fmt.Sprintf("%s; it cannot be rolled back: %s. %s", why, diags.Error(), diags[0].Hint))
 		d.adapt(sys, in) // until a person acts, what still works must be able to leave a dead node
 		return
 	}
-	d.propose(plan.Diff(d.s, in.System, m), plan.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
-		Excluded: target.Excluded, Scaled: target.Scaled, Target: sys.Settled, By: in.By, Why: why, Origin: target.Origin, Ending: ending, Reason: why, Failed: fault})
+	if len(withdrawn) > 0 {
+		why += "; " + plan.DescribeWithdrawn(withdrawn)
+	}
+	d.propose(plan.Diff(before, in.System, m), plan.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
+		Excluded: target.Excluded, Scaled: target.Scaled, Target: sys.Settled, By: in.By, Why: why, Origin: target.Origin, Ending: ending, Reason: why, Failed: fault,
+		WithdrawsSecrets: len(withdrawn) > 0})
 }
 
 func (d *decision) stuck(sys state.System, in state.Intent, why string) {

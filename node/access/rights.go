@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -246,11 +247,16 @@ func OfManager(ctx context.Context, s *state.State) error {
 }
 
 // OfUser returns an error unless a request comes from a manager, or from a node with the service or one of its
-// dependents.
+// dependents, also one that reaches its data through an image.
 func OfUser(ctx context.Context, s *state.State, system, service string) error {
 	for _, r := range s.Instances.Prefix(Node(ctx) + "/") {
 		for _, on := range r.DependsOn {
 			if d, ok := s.Dependency(on); ok && d.System == system && d.Service == service {
+				return nil
+			}
+		}
+		for _, d := range plan.StatesBehind(s, r.InstanceSpec) {
+			if d.System == system && d.Service == service {
 				return nil
 			}
 		}

@@ -395,6 +395,7 @@ func (a *Agent) Observed() map[string]Observation {
 	a.schedule.tellFailures(s, all)
 	a.tellLags(s, all)
 	a.comparisons.tellWarnings(all)
+	a.instances.tellWarnings(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

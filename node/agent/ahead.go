@@ -23,7 +23,7 @@ import (
 // Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
 // states of its direct dependencies. A state that can be copied while its service runs is saved before anything stops, and a failure ends
 // the deployment. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
-// The state of a service that is stopped or has failed is saved at once.
+// The state of a service that is stopped or has failed is saved at once. So are plan.StatesBehind, but their failure is only a warning.
 
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
@@ -55,7 +55,63 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, g.Number, err)
 		}
 	}
-	return nil
+	a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
+	return ctx.Err()
+}
+
+// saveStatesBehind saves the data that r can change through other programs.
+func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) {
+	for _, used := range plan.StatesBehind(s, r) {
+		at, up := s.Nodes.Get(s.Custody.At(used.CustodyKey()).Node)
+		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) {
+			continue
+		}
+		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
+		if err := a.askAhead(ctx, at.ID, of); err != nil && ctx.Err() == nil {
+			text := fmt.Sprintf("it can change the data of %s, which got no snapshot ahead of generation %d: %v", used.Service, generation, err)
+			a.instances.warnings.Store(startWarning{r.Key, used.Service}, text)
+			a.cfg.emit("state-failed", r, "%s", text)
+		}
+	}
+}
+
+// askAhead has a node save a state that stays in use.
+func (a *Agent) askAhead(ctx context.Context, node string, of rpc.AheadRequest) error {
+	if node == a.cfg.Node {
+		return a.answerAhead(ctx, of)
+	}
+	ctx, cancel := context.WithTimeout(ctx, warmPatience)
+	defer cancel()
+	_, err := rpc.Ahead.AskPatiently(ctx, a.cfg.Peers, node, of, restartPatience, a.cfg.isDown)
+	return err
+}
+
+func (a *Agent) answerAhead(ctx context.Context, of rpc.AheadRequest) error {
+	s, err := a.cfg.Replica.Read(ctx)
+	if err != nil {
+		return err
+	}
+	switch r, active := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); {
+	case !active || r.Obsolete:
+	case r.Spec.Type == types.Volume:
+		return a.saveVolumeAhead(ctx, r, of.Generation)
+	case r.Spec.Launch.Image:
+		return a.saveImageAhead(ctx, r, of.Generation)
+	}
+	return a.takeAhead(ctx, of, "")
+}
+
+// saveImageAhead takes a snapshot of the own volumes of an image that keeps running.
+func (a *Agent) saveImageAhead(ctx context.Context, r state.Instance, generation uint64) error {
+	defer a.ahead.Lock(r.CustodyKey())()
+	s := a.cfg.Replica.State()
+	if _, taken := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Before >= generation }); taken {
+		return nil
+	}
+	_, err := a.afterScheduled(ctx, r, func() (Taken, error) {
+		return a.snapshotAlone(ctx, r, reconcile.WhyAhead(s, r.CustodyKey(), generation), generation)
+	})
+	return err
 }
 
 // fetchWanted fetches the snapshot that r's data are to be rolled back to, before anything stops. It fails if there is no room.
@@ -111,10 +167,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 	case r.CopiesLive() && at == a.cfg.Node:
 		return a.takeAhead(ctx, of, prepared)
 	case r.CopiesLive():
-		ctx, cancel := context.WithTimeout(ctx, warmPatience)
-		defer cancel()
-		_, err := rpc.Ahead.AskPatiently(ctx, a.cfg.Peers, at, of, restartPatience, a.cfg.isDown)
-		return err
+		return a.askAhead(ctx, at, of)
 	case !own:
 		return nil // it cannot be copied while it runs, and is not stopped
 	}
@@ -146,7 +199,7 @@ func (a *Agent) HandleAhead(ctx context.Context, body []byte) ([]byte, error) {
 	if err := json.Unmarshal(body, &of); err != nil {
 		return nil, fmt.Errorf("decode the request: %w", err)
 	}
-	return nil, a.takeAhead(ctx, of, "")
+	return nil, a.answerAhead(ctx, of)
 }
 
 // takeAhead takes the snapshot, unless another instance has asked for it already. prepared is as for reconcile.Unsaved.

@@ -40,6 +40,7 @@ type instances struct {
 	lastActive memo.Last[state.Table[state.Instance], []string]
 	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
+	warnings   sync.Map    // texts by startWarning
 	incomplete sync.Map    // incompleteLoad by custody key
 
 	owners wait.Coalesced[map[int][]stateName] // shares one scan of the state directories among concurrent preparations
@@ -126,7 +127,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Uses[service] = filepath.Join(i.cfg.Packages, tree)
 	}
 	if h := i.healthOf(&r); h != nil {
-		in.Spec.StartDeadline = plan.StartDeadline(r.Spec, h)
+		in.Spec.StartDeadline = plan.StartPatience(s, r, h)
 		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout, Interval: h.Interval, OfImage: plan.UsesImageHealth(&r),
 			Host: h.Host, Headers: h.Headers}
 		if v, published := s.Systems.At(r.System).VisitOf(r.Service, h.Port); published {
@@ -248,6 +249,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	}
 	if r.Spec.Launch.Image {
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
+		defer i.warnOfSlowStart(ctx, s, r.InstanceSpec, in)()
 		i.own.mayArm(r.Key)
 	}
 	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })

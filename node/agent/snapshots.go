@@ -70,8 +70,13 @@ type Taken struct {
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes. It waits for a scheduled snapshot that is under way, since the caller cannot know of that.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (taken Taken, err error) {
+	return a.afterScheduled(ctx, r, func() (Taken, error) { return a.takeSnapshot(ctx, r, why) })
+}
+
+// afterScheduled repeats take while a scheduled snapshot of r is in its way.
+func (a *Agent) afterScheduled(ctx context.Context, r state.Instance, take func() (Taken, error)) (taken Taken, err error) {
 	wait.Retry(ctx, schedulePatience, 50*time.Millisecond, func() bool {
-		taken, err = a.takeSnapshot(ctx, r, why)
+		taken, err = take()
 		return !errors.As(err, new(ChangingError)) || !a.schedule.takesAny([]state.Instance{r})
 	})
 	return taken, err
@@ -87,6 +92,11 @@ func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) 
 		snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
 		return Taken{Snapshot: snap, New: true}, err
 	}
+	return a.snapshotAlone(ctx, r, why, 0)
+}
+
+// snapshotAlone copies a state that is in no group. before is as in state.Snapshot: another service's upgrade stops no program.
+func (a *Agent) snapshotAlone(ctx context.Context, r state.Instance, why string, before uint64) (Taken, error) {
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
 		return Taken{}, err
@@ -100,7 +110,7 @@ func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) 
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if _, freezes := a.FrozenForSnapshot(s, r); freezes || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
+		if _, freezes := a.FrozenForSnapshot(s, r); freezes || before > 0 || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -119,7 +129,7 @@ func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) 
 	if now, ok := a.cfg.Replica.State().Instances.Get(r.Key); r.Rests() && (!ok || now.Obsolete) {
 		return Taken{}, a.changing(r) // a successor does not wait for an instance that rests, and may have written
 	}
-	d.Snapshot.Why, t.Left = why, d.Left
+	d.Snapshot.Why, d.Snapshot.Before, t.Left = why, before, d.Left
 	t.Snapshot, t.New, err = a.Catalogue.Add(ctx, d.Snapshot, false)
 	return t, err
 }

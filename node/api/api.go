@@ -99,7 +99,7 @@ type Instance struct {
 	ClosedPorts map[string]int `json:"closed_ports,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
-	// StartWarning says what was wrong with the answer that a published service gave at its start, until the next deployment.
+	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
 	StartWarning string `json:"start_warning,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
@@ -393,6 +393,8 @@ type Plan struct {
 	// SelfContained says that a large model names no package and no system, and that its parser has no warning. The client
 	// then need not parse it.
 	SelfContained bool `json:"self_contained,omitempty"`
+	// TakesSecrets says that the deploy request can bring the values of PlanRequest.NewSecrets.
+	TakesSecrets bool `json:"takes_secrets,omitempty"`
 	// Quorum is set by POST /v1/whatif for nodes that fail. It is the same in all plans.
 	Quorum *Quorum `json:"quorum,omitempty"`
 	// Outlook says what becomes of each instance if the quorum is lost: keep or stop. The plan itself is then empty.
@@ -408,6 +410,9 @@ type DeployRequest struct {
 	By       string `json:"by,omitempty"` // between nodes: the person who asked. A caller on a node's socket is known by the kernel.
 	Why      string `json:"why,omitempty"`
 	Replace  bool   `json:"replace,omitempty"` // Plan.Strangers may stop
+	// Secrets has the values of the plan's new secrets, if Plan.TakesSecrets. They are set together with the generation, and
+	// taken back if it fails or is aborted.
+	Secrets map[string][]byte `json:"secrets,omitempty"`
 }
 
 // DeployReply says which generation was made. Unchanged means that there was nothing to do and nothing was written.
@@ -436,6 +441,8 @@ type WatchEvent struct {
 	Node    string `json:"node,omitempty"`    // where
 	Output  string `json:"output,omitempty"`  // its last lines
 	Done    bool   `json:"done"`
+	// WayBack says, after a rollback or an abort, which data may have been changed, and how to get them back.
+	WayBack string `json:"way_back,omitempty"`
 }
 
 // LogLine is one line of GET /v1/logs?system=&service=&node=&tail=N&follow=1&since=RFC3339.

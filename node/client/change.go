@@ -26,7 +26,7 @@ type Change struct {
 	Request  api.PlanRequest
 	Why      string   // for the history
 	Warnings []string // are added to each plan
-	// Secrets are set once the plan is approved, unless they have these values already. Plan sets none.
+	// Secrets are set once the plan is approved, unless they have these values already. Plan sets none. A deploy that fails takes them back.
 	Secrets map[string]string
 	// Replace lets a deploy stop api.Plan.Strangers.
 	Replace bool
@@ -163,7 +163,7 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 		if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
 			d.output.since = c.endOfLog(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
 		}
-		if err = c.sendPlan(ctx, ch, d); api.CodeOf(err) != api.CodeStale {
+		if err = c.sendPlan(ctx, ch, d, plans.brought); api.CodeOf(err) != api.CodeStale {
 			return err
 		}
 		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
@@ -176,8 +176,8 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 }
 
 // sendPlan proposes a plan. If the reply is lost, it resends the proposal with the same id.
-func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment) error {
-	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposal(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why, Replace: ch.Replace}
+func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secrets map[string][]byte) error {
+	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposal(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why, Replace: ch.Replace, Secrets: secrets}
 	whole, again := ctx, c.newRetry(replyPatience)
 	if ch.ProposalTimeout > 0 {
 		var cancel context.CancelFunc

@@ -25,14 +25,19 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	}
 	req.NewSecrets = slices.Concat(req.NewSecrets, unset)
 	plan, err = c.API.Plan(ctx, req)
-	if len(unset) > 0 {
+	if bringsSecrets(plan) && len(unset) > 0 {
+		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and takes them back if it fails: "+strings.Join(unset, ", "))
+	} else if len(unset) > 0 {
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, which no rollback undoes: "+strings.Join(unset, ", "))
 	}
 	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // the mark is for earlier releases
 	return plan, unset, err
 }
 
-// setSecrets sets the secrets of an approved plan.
+// bringsSecrets reports whether the deploy request has the secrets. An empty plan makes no generation that could fail.
+func bringsSecrets(plan api.Plan) bool { return plan.TakesSecrets && !plan.Empty }
+
+// setSecrets sets the secrets of an approved plan that does not bring them.
 func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
 	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
 		return &api.Error{Code: api.CodeConflict, Message: "this model has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
@@ -60,10 +65,13 @@ type approval struct {
 	change *Change
 	// withSecrets is the plan for which secrets were set. The cluster restarts their users by itself, which makes that plan stale.
 	withSecrets *api.Plan
+	// brought are the secrets for the request of the last plan.
+	brought map[string][]byte
 }
 
 // next plans and asks. Only then does it set the secrets.
 func (a *approval) next(ctx context.Context) (api.Plan, error) {
+	a.brought = map[string][]byte{}
 	plan, unset, err := a.planWithSecrets(ctx, a.change)
 	if err != nil {
 		return plan, err
@@ -76,6 +84,12 @@ func (a *approval) next(ctx context.Context) (api.Plan, error) {
 	}
 	if err != nil || len(unset) == 0 {
 		return plan, err
+	}
+	if bringsSecrets(plan) {
+		for _, name := range unset {
+			a.brought[name] = []byte(a.change.Secrets[name])
+		}
+		return plan, nil
 	}
 	if err := a.setSecrets(ctx, a.change, plan, unset); err != nil {
 		return plan, err

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -128,15 +129,22 @@ func (w *watcher) outcomeError() error {
 		if last.Service != "" { // it may have disappeared before any status showed it
 			w.failed = &api.Instance{Service: last.Service, Node: last.Node, Output: last.Output}
 		}
-		return failure(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why)
+		return withWayBack(failure(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why), last.WayBack)
 	case api.OutcomeAborted:
-		return &api.Error{Code: api.CodeAborted, Message: reasoned("the "+kind+" was aborted", last.Why)}
+		return &api.Error{Code: api.CodeAborted, Message: reasoned("the "+kind+" was aborted", last.Why), Hint: last.WayBack}
 	case api.OutcomeSuperseded:
 		return &api.Error{Code: api.CodeConflict, Message: reasoned("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
 	case api.OutcomeStuck:
 		return failure(w.failed, api.CodeFailed, kind+" is stuck and being retried", last.Why)
 	}
 	return &api.Error{Code: api.CodeFailed, Message: reasoned("the "+kind+" ended as "+last.Outcome, last.Why)}
+}
+
+func withWayBack(err error, wayBack string) error {
+	if e, ok := errors.AsType[*api.Error](err); ok && wayBack != "" {
+		e.Hint += "; " + wayBack
+	}
+	return err
 }
 
 // failure returns the error of a deployment. in is the instance that failed, or nil.

@@ -82,19 +82,21 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 		s := v.cfg.Replica.State()
 		out = api.SecretSet{System: req.System, Name: req.Name, Services: state.SecretUsers(s, req.System, req.Name), Warning: hiddenBytes(req)}
 		out.Ingresses = s.Systems.At(req.System).IngressesUsing(req.Name)
-		newest := s.Secrets.At(state.SecretKey(req.System, req.Name)).Newest()
+		secret := s.Secrets.At(state.SecretKey(req.System, req.Name))
+		newest := secret.Newest()
 		if out.Version = newest.Number; newest.Box != nil {
 			if have, err := v.reveal(req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
 				out.Unchanged, out.Index = true, s.Index
 				return out, nil
 			}
 		}
-		out.Version++
+		out.Version = secret.NextNumber()
 		sealed, err := v.seal(s, req, out.Version)
 		if err != nil {
 			return out, err
 		}
-		res, err := v.cfg.Replica.Propose(ctx, state.SetSecret{System: req.System, Name: req.Name, Version: sealed})
+		set := state.SetSecret{System: req.System, Name: req.Name, Version: sealed}
+		res, err := v.cfg.Replica.Propose(ctx, set)
 		if err != nil {
 			return out, err
 		}
@@ -102,11 +104,34 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 			continue
 		}
 		if out.Index = res[0].Index; res[0].Err() == nil {
-			v.cfg.Emit(api.Event{Kind: "secret", System: req.System, By: req.By, Message: fmt.Sprintf("secret %s has version %d now", req.Name, out.Version)})
+			v.Announce(set)
 		}
 		return out, res[0].Err()
 	}
 	return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("others set secret %s at the same time", req.Name), Hint: "Try again."}
+}
+
+// SealAll encrypts the next versions of a system's secrets, for a generation to set. Only the leader can.
+func (v *Vault) SealAll(s *state.State, system, by string, values map[string][]byte) (all []state.SetSecret, err error) {
+	for _, name := range state.SortedKeys(values) {
+		req := api.SecretRequest{System: system, Name: name, Value: values[name], By: by}
+		if err := check(s, req); err != nil {
+			return nil, err
+		}
+		sealed, err := v.seal(s, req, s.Secrets.At(state.SecretKey(system, name)).NextNumber())
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, state.SetSecret{System: system, Name: name, Version: sealed})
+	}
+	return all, nil
+}
+
+// Announce emits the events for secrets that were set.
+func (v *Vault) Announce(all ...state.SetSecret) {
+	for _, c := range all {
+		v.cfg.Emit(api.Event{Kind: "secret", System: c.System, By: c.Version.By, Message: fmt.Sprintf("secret %s has version %d now", c.Name, c.Version.Number)})
+	}
 }
 
 // hiddenBytes warns of a value that is not what an editor shows. The value stays as it is: any byte may be part of a key.

@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -66,6 +67,20 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 		return planAdjustment(s, system, req)
 	}
 	return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is no kind of change", req.Kind)}
+}
+
+func takesSecrets(s *state.State, req api.PlanRequest) bool {
+	return s.Version >= state.TrialSecretsVersion && cmp.Or(req.Kind, state.KindDeploy) == state.KindDeploy
+}
+
+// planWithSecrets is planChange for a request that may bring secrets.
+func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]state.Schema) (change, error) {
+	if len(req.Secrets) > 0 && !takesSecrets(s, req.PlanRequest) {
+		return change{}, &api.Error{Code: api.CodeUsage, Message: "only a deploy can bring secrets, and only once all nodes are upgraded", Hint: "Set them before, with isonomia secret set NAME."}
+	}
+	u, err := planChange(withNewSecrets(s, systemOf(req.System), state.SortedKeys(req.Secrets)), req.PlanRequest, schemas)
+	u.same = u.same && len(req.Secrets) == 0
+	return u, err
 }
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
@@ -160,7 +175,13 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 // planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled
 // one replaced, or, during a deployment, to the newest settled one.
 func planRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
+	s, withdrawn := state.WithoutTrialSecrets(s, system)
+	undo, failed := plan.WayBackOf(s, system, s.Systems.At(system).Intent-1)
+	mayMeanUndo := failed && req.WithState && req.To == 0
 	target, err := rollbackTarget(s, system, req.To)
+	if err != nil && mayMeanUndo { // there is nothing earlier that it could mean
+		target, err = rollbackTarget(s, system, undo.Generation)
+	}
 	if err != nil {
 		return change{}, err
 	}
@@ -180,13 +201,19 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		return change{}, err
 	}
 	u := newChange(s, system, m, plan.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
-		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin})
+		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin, WithdrawsSecrets: len(withdrawn) > 0})
 	u.same = u.same && s.Systems.At(system).Settled == target.Number
+	if len(withdrawn) > 0 {
+		u.same, u.plan.Warnings = false, append(u.plan.Warnings, plan.DescribeWithdrawn(withdrawn))
+	}
+	if mayMeanUndo && target.Last != undo.Generation {
+		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this also undoes the last deploy that worked. To undo only what the failed one did to the data, add --to %d", undo.Generation))
+	}
 	for _, service := range lack {
 		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s keeps the data that it has: there is no snapshot of it from generation %d or before", service, target.Last))
 	}
 	for _, volume := range indirect {
-		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps the data that it has, because its writer has not changed. If a client has migrated them, restore it too")
+		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps the data that it has, because no snapshot was taken of it ahead of the change. If a client has migrated them, restore it too")
 	}
 	return u, nil
 }
@@ -238,6 +265,7 @@ type deploys struct {
 	mesh    *mesh.Mesh
 	nodes   rpc.Cluster
 	content *content.Store
+	vault   *secrets.Vault
 	emit    func(api.Event)
 }
 
@@ -396,7 +424,7 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 	if o.Useless != "" {
 		return planReplacement(s, o.Useless)
 	}
-	return planChange(s, o.PlanRequest, o.Schemas)
+	return planWithSecrets(s, o.DeployRequest, o.Schemas)
 }
 
 // submit has the leader compose and store a generation.
@@ -466,11 +494,15 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	}
 	d := u.draft
 	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
+	if d.Secrets, err = n.vault.SealAll(s, system, req.By, req.Secrets); err != nil {
+		return api.DeployReply{}, err
+	}
 	res, err := n.proposeAll(ctx, u.plan.Commands(d))
 	if err != nil {
 		return api.DeployReply{}, err
 	}
 	if res.Code == state.OK {
+		n.vault.Announce(d.Secrets...)
 		n.emit(api.Event{Kind: d.Kind, System: system, Message: fmt.Sprintf("generation %d, by %s", res.Generation, d.By)})
 	}
 	return api.DeployReply{System: system, Generation: res.Generation, Intent: res.Intent, Index: res.Index}, res.Err()

@@ -53,6 +53,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if out.SQL = sql; req.Kind == state.KindRollback {
 		out.SQL = n.rollbackSQL(ctx, s, u)
 	}
+	out.TakesSecrets = len(req.NewSecrets) > 0 && takesSecrets(s, req)
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)
@@ -77,7 +78,7 @@ func withNewSecrets(s *state.State, system string, names []string) *state.State 
 	for _, name := range names[:min(len(names), state.MaxSecrets)] {
 		key := state.SecretKey(system, name)
 		have := s.Secrets.At(key)
-		versions := append(slices.Clone(have.Versions), state.SecretVersion{Number: have.Newest().Number + 1})
+		versions := append(slices.Clone(have.Versions), state.SecretVersion{Number: have.NextNumber()})
 		next.Secrets = next.Secrets.Set(key, state.Secret{System: system, Name: name, Versions: versions})
 	}
 	return &next

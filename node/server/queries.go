@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -118,9 +119,19 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 			wait.Until(r.Context(), next, changed)
 		}
 		if n.known.State() == s {
-			wait.Until(r.Context(), time.Time{}, changed)
+			wait.Until(r.Context(), nextLook(s, system), changed)
 		}
 	}
+}
+
+// nextLook returns when a watch looks again although State is the same; zero: never. Only its node knows why a container
+// is slow to start.
+func nextLook(s *state.State, system string) time.Time {
+	const every = 10 * time.Second
+	if s.HasInstanceIn(system, state.Starting, func(r state.Instance) bool { return r.Spec.Launch.Container.Enabled }) {
+		return time.Now().Add(every)
+	}
+	return time.Time{}
 }
 
 // watchShare says how long to rest after a line of a watch, as a multiple of the time that it took to make.
@@ -135,6 +146,9 @@ func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, 
 		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet
+	}
+	if back, ok := plan.WayBackOf(s, system, number); ok {
+		ev.WayBack = back.String()
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
 		ev.Status.NotAnswering = describeUnanswered(s, system, n.notAnswering(ctx, s, system, s.Index))

@@ -72,7 +72,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 	if err != nil || s.Systems.At(system).Generation != req.Base { // stale, or stored already: the leader says which
 		return err
 	}
-	u, err := planChange(s, req.PlanRequest, schemas)
+	u, err := planWithSecrets(s, req, schemas)
 	if err != nil {
 		return err
 	}
