@@ -56,7 +56,7 @@ func (e *examination) lastGoodBackup(record state.Drills) string {
 }
 
 func (e *examination) whyNotDrilled(d plan.ScheduledDrill) string {
-	if !e.s.Offsite.Has(state.OffsiteKey(d.Remote, plan.BackedUpIn(e.s, d.Subject.CustodyKey()))) {
+	if !d.HasCopy(e.s) {
 		return "the remote has no copy yet"
 	}
 	for _, other := range e.s.Drills.All() {

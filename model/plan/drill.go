@@ -129,6 +129,24 @@ func drillPause(every time.Duration, last state.DrillVerdict) time.Duration {
 	return min(every, cmp.Or(retry[last], every))
 }
 
+// HasCopy reports whether the remote has something to drill. A database in a server's chain needs WAL from after its start,
+// which is on its way: see StartedSince.
+func (d ScheduledDrill) HasCopy(s *state.State) bool {
+	component := BackedUpIn(s, d.Subject.CustodyKey())
+	have, ok := s.Offsite.Get(state.OffsiteKey(d.Remote, component))
+	if !ok || component == d.Subject.CustodyKey() {
+		return ok
+	}
+	snap, known := s.SnapshotByID(component, have.ID)
+	if !known { // it is superseded, and was cut a little before it was taken
+		snap.Archive.Until = have.Taken.Add(-ArchiveEvery)
+	} else if !snap.IsChain() {
+		return true
+	}
+	_, covered := EarliestDrillTarget(s, d.Subject, snap.Archive)
+	return covered
+}
+
 // NextDrill returns the scheduled drill that is due first, of those whose remote has a copy.
 func NextDrill(s *state.State, now time.Time) (next ScheduledDrill, ok bool) {
 	for key, p := range s.Policies.All() {
@@ -141,7 +159,7 @@ func NextDrill(s *state.State, now time.Time) (next ScheduledDrill, ok bool) {
 			continue
 		}
 		for _, d := range ScheduledDrills(s, r, now) {
-			if s.Offsite.Has(state.OffsiteKey(d.Remote, BackedUpIn(s, r.CustodyKey()))) && (!ok || d.Due.Before(next.Due)) {
+			if d.HasCopy(s) && (!ok || d.Due.Before(next.Due)) {
 				next, ok = d, true
 			}
 		}

@@ -102,6 +102,27 @@ func TestTheNextDrill(t *testing.T) {
 	}
 }
 
+func TestDrillWaitsForWALOfItsDatabase(t *testing.T) {
+	t.Parallel()
+	const started = 10
+	for _, k := range []struct {
+		until, taken     int // minutes
+		superseded, want bool
+	}{{9, 11, false, false}, {10, 10, false, true}, {9, 10, true, false}, {12, 12, true, true}} {
+		c := modeltest.NewReplicated(t, "")
+		if !k.superseded {
+			c.AddSnapshot("pg", state.Snapshot{ID: "copy", Archive: state.Archive{Chain: "a", Until: atMinute(k.until)}})
+		}
+		db := c.Instance("db")
+		db.At = atMinute(started)
+		c.S.Instances = c.S.Instances.Set(db.Key, db)
+		c.S.Offsite = c.S.Offsite.Set(state.OffsiteKey("far", db.Carrier), state.OffsiteCopy{ID: "copy", Taken: atMinute(k.taken)})
+		if got := (plan.ScheduledDrill{Subject: db.InstanceSpec, Remote: "far"}).HasCopy(c.S); got != k.want {
+			t.Errorf("%+v: %t", k, got)
+		}
+	}
+}
+
 func TestQueuesMayEmpty(t *testing.T) {
 	t.Parallel()
 	record := state.Drills{Peak: state.Amounts{"bytes": 1 << 20, "rows.orders": 5000, "rows.mails": 3, "rows.jobs": 400},
