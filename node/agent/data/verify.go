@@ -100,7 +100,9 @@ func (d *Store) unpackForTest(ctx context.Context, s *state.State, t Target, sna
 	if err := d.Reach(ctx, s, snap); err != nil {
 		return activate.Payload{}, err
 	}
-	if err := roomForTest(t.Stage, scratchRoom(d.Room(ctx, snap), onServer)); err != nil {
+	need := scratchRoom(d.Room(ctx, snap), onServer)
+	d.MakeRoomForTest(ctx, t.Stage, need)
+	if err := roomForTest(t.Stage, need); err != nil {
 		return activate.Payload{}, err
 	}
 	p, _, err := d.unpack(ctx, t, snap)
@@ -112,6 +114,11 @@ func scratchRoom(files int64, onServer bool) int64 {
 		return files + serverGrowth*files + serverRoom
 	}
 	return files
+}
+
+// MakeRoomForTest has history give way to a scratch instance. Otherwise one that fits at first never would again.
+func (d *Store) MakeRoomForTest(ctx context.Context, stage Stage, need int64) {
+	_ = d.admit(ctx, string(stage), need) // the test says what is still lacking
 }
 
 func roomForTest(stage Stage, need int64) error {
