@@ -45,8 +45,8 @@ const uploadsVolume = "volume-uploads"
 // releaseFiles have the lines that make a release.
 var releaseFiles = map[webApp]string{notesApp: "notes/app/notes/settings.py", albumApp: "album/www/cgi-bin/index.cgi"}
 
-func (r *outsideRound) setInRelease(app webApp, name string, value any) {
-	r.owner.edit(releaseFiles[app], `(?m)^(`+name+` ?= ?)".*"`, fmt.Sprintf(`${1}"%v"`, value))
+func (s *outsideSite) setInRelease(app webApp, name string, value any) {
+	s.owner.edit(releaseFiles[app], `(?m)^(`+name+` ?= ?)".*"`, fmt.Sprintf(`${1}"%v"`, value))
 }
 
 // untilDone enters a command, and again after the repair if a fault has made it fail.

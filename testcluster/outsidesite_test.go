@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -44,24 +45,36 @@ type appVersion struct{ release, token int }
 func (v appVersion) String() string { return fmt.Sprintf("%d/token%d", v.release, v.token) }
 
 func startOutsideSite(t *testing.T, hosts int, most crowd) *outsideSite {
-	const python = "/usr/lib/python3/dist-packages/"
-	needs(t, "/usr/bin/gunicorn", python+"django", python+"psycopg2", postgresPrograms, "/usr/*bin/runc", "/bin/busybox")
-	options := []Option{WithoutInvariants()} // they look from inside
+	var options []Option
 	if name := os.Getenv(outsideReleaseEnv); name != "" {
 		options = append(options, WithAgent(release.Release(name).Program(t)))
 	}
+	s := newOutsideSite(t, hosts, options...)
+	t.Cleanup(func() { t.Log(s.read().story()) })
+	s.launch(siteRemote)
+	s.open(most)
+	return s
+}
+
+// newOutsideSite has the machines and the owner's projects. Nothing runs yet.
+func newOutsideSite(t *testing.T, hosts int, options ...Option) *outsideSite {
+	const python = "/usr/lib/python3/dist-packages/"
+	needs(t, "/usr/bin/gunicorn", python+"django", python+"psycopg2", postgresPrograms, "/usr/*bin/runc", "/bin/busybox")
+	options = append(options, WithoutInvariants()) // they look from inside
 	c, r := New(t, hosts+2, options...), &outsideRecorder{began: time.Now()}
 	s := &outsideSite{outsideRecorder: r, t: t, c: c, hosts: slices.Clone(c.Nodes()[:hosts]), spare: c.Node(hosts), named: hosts + 2,
 		owner: &ownerLaptop{r, t, c.Node(hosts + 1)}, pager: startPager(t, c, r), versions: map[webApp]*appVersion{notesApp: {1, 1}, albumApp: {1, 1}}}
-	t.Cleanup(func() { t.Log(s.read().story()) })
 	s.writeProjects()
-	s.formCluster()
-	s.ca = useACME(t, c)
-	s.visitors = &browsers{outsideRecorder: r, c: c, ca: s.ca}
-	s.pointDNSAt(s.hosts)
-	s.publish()
-	s.open(most)
 	return s
+}
+
+// launch brings the site up. login has the variables that its remote needs.
+func (s *outsideSite) launch(remote string, login ...string) {
+	s.formCluster()
+	s.ca = useACME(s.t, s.c)
+	s.visitors = &browsers{outsideRecorder: s.outsideRecorder, c: s.c, ca: s.ca}
+	s.pointDNSAt(s.hosts)
+	s.publish(remote, login)
 }
 
 func (s *outsideSite) writeProjects() {
@@ -91,9 +104,9 @@ func (s *outsideSite) formCluster() {
 }
 
 // publish deploys both applications, with a remote and alerts.
-func (s *outsideSite) publish() {
+func (s *outsideSite) publish(remote string, login []string) {
 	s.owner.insist("isonomia recovery-key recovery.key")
-	s.owner.insist("isonomia backup remote add vault %s", siteRemote)
+	s.owner.insist("%s isonomia backup remote add vault '%s'", strings.Join(login, " "), remote)
 	s.owner.insist("echo token1 | isonomia secret set token --system notes")
 	var deploys sync.WaitGroup
 	for _, app := range webApps {

@@ -148,22 +148,30 @@ func (b *browsers) keepVisiting(ctx context.Context, app webApp, most crowd) {
 		default:
 			return
 		}
-		v, body := pageVisit{app: app, period: period{from: b.now()}}, ""
+		writes := ""
 		if number++; number%readersShare != 0 {
-			v.wrote = fmt.Sprint("w", number)
-			body = uploadOf(v.wrote)
+			writes = fmt.Sprint("w", number)
 		}
 		visitors.Go(func() {
 			defer func() { <-waiting }()
-			header, _, err := b.ask(ctx, app, b.resolve(ctx, app.host()), v.wrote, body)
-			if v.version, v.node = header.Get("X-Version"), header.Get("X-Node"); err != nil {
-				v.failure = err.Error()
-			}
-			if ctx.Err() == nil {
-				b.record(func(j *outsideJournal) { v.to = j.now; j.visits = append(j.visits, v) })
-			}
+			b.visit(ctx, app, writes)
 		})
 	})
+}
+
+// visit writes under a name, or reads if that is empty.
+func (b *browsers) visit(ctx context.Context, app webApp, writes string) {
+	v, body := pageVisit{app: app, wrote: writes, period: period{from: b.now()}}, ""
+	if writes != "" {
+		body = uploadOf(writes)
+	}
+	header, _, err := b.ask(ctx, app, b.resolve(ctx, app.host()), writes, body)
+	if v.version, v.node = header.Get("X-Version"), header.Get("X-Node"); err != nil {
+		v.failure = err.Error()
+	}
+	if ctx.Err() == nil {
+		b.record(func(j *outsideJournal) { v.to = j.now; j.visits = append(j.visits, v) })
+	}
 }
 
 // audit reads all that an application has, and returns the node that has it.

@@ -99,7 +99,7 @@ func (c *CA) serveDirectory(t testing.TB, pebble http.Handler) {
 	t.Helper()
 	public, key, err := ed25519.GenerateKey(nil)
 	check(t, err)
-	template := &x509.Certificate{NotAfter: time.Now().AddDate(1, 0, 0), IPAddresses: []net.IP{net.ParseIP(c.cfg.Host)}}
+	template := &x509.Certificate{NotAfter: time.Now().AddDate(2, 0, 0), IPAddresses: []net.IP{net.ParseIP(c.cfg.Host)}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
 	check(t, err)
 	var l net.Listener

@@ -1,0 +1,74 @@
+package clock
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Lead is how far clocks are ahead. Its file has the seconds, as a native int64.
+type Lead struct{ seconds *atomic.Int64 }
+
+const fileSize = 8
+
+// Create makes the file of a lead of zero.
+func Create(path string) (Lead, error) {
+	if err := os.WriteFile(path, make([]byte, fileSize), 0o644); err != nil {
+		return Lead{}, err
+	}
+	return mapFile(path, os.O_RDWR, unix.PROT_READ|unix.PROT_WRITE)
+}
+
+// Open returns a lead that another process advances.
+func Open(path string) (Lead, error) { return mapFile(path, os.O_RDONLY, unix.PROT_READ) }
+
+// mapFile never unmaps, because any thread may be reading the time.
+func mapFile(path string, flag, protection int) (Lead, error) {
+	f, err := os.OpenFile(path, flag, 0)
+	if err != nil {
+		return Lead{}, err
+	}
+	defer f.Close()
+	shared, err := unix.Mmap(int(f.Fd()), 0, fileSize, protection, unix.MAP_SHARED)
+	if err != nil {
+		return Lead{}, fmt.Errorf("map %q: %w", path, err)
+	}
+	return Lead{(*atomic.Int64)(unsafe.Pointer(&shared[0]))}, nil
+}
+
+// Advance adds whole seconds. Only the creator can.
+func (l Lead) Advance(d time.Duration) { l.seconds.Add(int64(d / time.Second)) }
+
+// Follow adds the lead to both clocks of this process, for good. Timers that an Advance passes fire when the process next wakes.
+func (l Lead) Follow() error { return l.addTo(unix.CLOCK_REALTIME, unix.CLOCK_MONOTONIC) }
+
+// FollowDate adds the lead to the wall clock until stop. Timers and measured durations stay as they are.
+func (l Lead) FollowDate() (stop func(), err error) {
+	return func() { leads[unix.CLOCK_REALTIME].Store(nil) }, l.addTo(unix.CLOCK_REALTIME)
+}
+
+func (l Lead) addTo(clocks ...int) error {
+	if vdsoGettime == 0 {
+		intercept()
+	}
+	if vdsoGettime == 0 {
+		return errors.New("shift the clock: this kernel has no vDSO")
+	}
+	for _, id := range clocks {
+		leads[id].Store(l.seconds)
+	}
+	return nil
+}
+
+// The assembly shares these.
+var (
+	vdsoGettime uintptr
+	leads       [2]atomic.Pointer[atomic.Int64] // by the id of the clock; the runtime reads no others
+)
+
+func intercept()
