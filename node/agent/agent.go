@@ -135,6 +135,8 @@ type Agent struct {
 	steps sync.WaitGroup
 	slots chan struct{} // bounds the steps under way
 	warms chan struct{} // bounds those of them that make warm copies
+
+	retrying atomic.Bool // the timer of retrySoon runs
 }
 
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
@@ -203,6 +205,16 @@ func (a *Agent) wake() {
 }
 
 func (a *Agent) wakeLater(d time.Duration) { time.AfterFunc(d, a.wake) }
+
+// retrySoon has one timer. With one for each failed turn, turns would multiply as long as they fail.
+func (a *Agent) retrySoon() {
+	if a.retrying.CompareAndSwap(false, true) {
+		time.AfterFunc(time.Second, func() {
+			a.retrying.Store(false)
+			a.wake()
+		})
+	}
+}
 
 // loop looks, acts and waits until ctx ends; then it waits for the steps under way, which ctx has cancelled.
 func (a *Agent) loop(ctx context.Context) {
@@ -274,7 +286,7 @@ func (a *Agent) arrange(ctx context.Context, s *state.State) {
 	untold := len(a.terms.permits.all()) > 0 && a.extend(ctx) != nil
 	a.followRoutes(ctx, s)
 	if a.addresses.arrange(ctx, s, nil) || untold {
-		a.wakeLater(time.Second)
+		a.retrySoon()
 	}
 }
 
@@ -299,7 +311,7 @@ func (a *Agent) observe(ctx context.Context, s *state.State) {
 		}
 		if err != nil && !errors.Is(err, errPolling) {
 			a.cfg.Log.Warn("observing instances", "type", m.typ, "err", err)
-			a.wakeLater(time.Second)
+			a.retrySoon()
 		}
 		looks = append(looks, look{m.typ, running, err})
 	}
@@ -343,7 +355,7 @@ func (a *Agent) proposeClaims(ctx context.Context, c state.Claims) ([]state.Verd
 	switch {
 	case err != nil:
 		a.cfg.Log.Warn("claiming: no answer", "instances", len(c.Items), "err", err)
-		a.wakeLater(time.Second)
+		a.retrySoon()
 		return nil, 0
 	case res[0].Code != state.OK:
 		a.cfg.Log.Info("claims refused", "reason", res[0].Message)

@@ -241,7 +241,7 @@ func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) 
 	if err != nil {
 		if ctx.Err() == nil {
 			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)
-			a.wakeLater(time.Second)
+			a.retrySoon()
 		}
 		return
 	}
