@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	databaseDisk = 640 << 20
+	databaseDisk = 2 << 30 // its reserve has room for a few segments of WAL
 	scanBytes    = 32 << 20
 	// addScans makes scanBytes that do not compress.
 	addScans = `CREATE TABLE scan AS SELECT i, string_agg(sha512(int4send(i * 1024 + j)), '') AS image FROM generate_series(1, 512) i, generate_series(1, 1024) j GROUP BY i`
@@ -39,7 +39,7 @@ func leaveFree(t *testing.T, n *Node, percent int64) {
 // streamedSnapshot takes a snapshot on a disk that has no room for it.
 func streamedSnapshot(t *testing.T, n *Node, service string) api.Snapshot {
 	t.Helper()
-	leaveFree(t, n, 11)
+	leaveFree(t, n, 10)
 	deployed(t, cli(t, n, "snapshot", service))
 	all, err := n.API().Snapshots(t.Context(), "", service)
 	if succeeded(t, err); all[0].Remote == "" || len(all[0].Holders) > 0 {
@@ -72,10 +72,11 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 		}
 	}
 	deployed(t, cli(t, n, "snapshot", "postgres"))
+	deployed(t, cli(t, n, "check", "--restore")) // or it would free its room in the middle of what follows
 	Await(t, "an empty spool", smokeTimeout, func() error {
 		return n.Exec(t.Context(), "/bin/sh", "-c", `! ls "$0"/state/default/postgres@postgresql/spool/*`, nodeDir+"/data").Failure()
 	})
-	leaveFree(t, n, 11)
+	leaveFree(t, n, 10)
 	says(t, cli(t, n, "snapshot", "db"), 1, "a remote on another disk")
 
 	site := &photoSite{t: t, n: n}
@@ -86,7 +87,7 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 
 	// The remote loses the only copies, so both are streamed anew.
 	Await(t, "an empty store", 2*smokeTimeout, func() error {
-		leaveFree(t, n, 13)
+		leaveFree(t, n, 11)
 		var disks []api.NodeDisk
 		err := n.Query(t.Context(), &disks, "df")
 		if err == nil && disks[0].Store > scanBytes/2 {

@@ -102,6 +102,7 @@ func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	for _, m := range d.input.Members {
 		need += d.cfg.States.RoomForDrill(ctx, m.Snapshot)
 	}
+	d.cfg.States.MakeRoomForTest(ctx, data.Stage(d.dir.scratch()), need)
 	return data.Stage(d.dir.scratch()).Try(ctx, need, func(ctx context.Context) error {
 		return d.withStandIns(ctx, d.input.Members, func(ctx context.Context) error {
 			if err := d.fetch(ctx, from); err != nil {
