@@ -93,7 +93,7 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 		show.Line(line)
 	}
 	for _, line := range w.startWarnings(ev.Status, false) {
-		show.Line(w.hinted(line))
+		show.Line(line)
 	}
 	if !w.retreat && (ev.Outcome == api.OutcomeRolledBack || ev.Outcome == api.OutcomeAborted) {
 		w.retreat = true

@@ -17,7 +17,7 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 		}
 		if told[in.Service] = true; !w.warned[key] {
 			w.warned[key] = true
-			lines = append(lines, fmt.Sprintf("%s %s on %s: %s. See isonomia logs %[2]s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning)))
+			lines = append(lines, w.hinted(fmt.Sprintf("%s %s on %s: %s. See isonomia logs %[2]s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning))))
 		}
 	}
 	return lines
