@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -206,11 +207,8 @@ func (y *yearSite) atRest() error {
 	if isBusy(y.host) { // and the questions below would add to that
 		return errors.New("the machine is busy")
 	}
-	for _, app := range webApps {
-		snapshots, err := y.host.API().Snapshots(y.t.Context(), string(app), "")
-		if err != nil || slices.ContainsFunc(snapshots, func(s api.Snapshot) bool { return s.Verification.Verdict == api.VerdictRunning }) {
-			return errors.Join(err, fmt.Errorf("%s is being verified", app))
-		}
+	if _, err := os.Stat(filepath.Join(y.host.DataDir(), "stage/.scratch")); err == nil { // State shows only a snapshot's first verification
+		return errors.New("a verification or a drill is under way")
 	}
 	if uploads, err := y.host.API().BackupProgress(y.t.Context()); err != nil || len(uploads) > 0 {
 		return errors.Join(err, errors.New("a backup is under way"))
