@@ -135,7 +135,7 @@ func TestDrillsSurviveKillsAndDamage_Long(t *testing.T) {
 		return nil
 	})
 
-	await("more data", `head -c 36M /dev/urandom > $0/state/default/notes/live/data`)
+	await("too much data for a drill, even once the store has given way", `head -c 44M /dev/urandom > $0/state/default/notes/live/data`)
 	deployed(t, cli(t, n, "backup", "run"))
 	awaitOutput(t, n, "no room for a second copy", "events")
 }
