@@ -39,7 +39,8 @@ func TestInterleavingsWithCrashes(t *testing.T) {
 		l := &lives{rnd: rand.New(rand.NewPCG(seed, 7)), peer: stateStore(t, Options{}), here: t.TempDir(), there: t.TempDir(),
 			must: map[ID]bool{}, completed: map[string]int{}}
 		path := filepath.Join(base, "0")
-		for life := range deaths {
+		const kinds, mostLives = 5, 200 // short lives may all end before some kind of work is done
+		for life := 0; life < deaths || len(l.completed) < kinds && life < mostLives; life++ {
 			when := fmt.Sprintf("seed %d life %d", seed, life)
 			d := newFaultDisk(t, path, 1+l.rnd.IntN(250), nil)
 			s, err := Open(path, faultOptions(d))
@@ -58,7 +59,7 @@ func TestInterleavingsWithCrashes(t *testing.T) {
 			}
 			l.sound(t, path, when)
 		}
-		if len(l.completed) < 5 {
+		if len(l.completed) < kinds {
 			t.Errorf("seed %d: only %v were ever completed", seed, l.completed)
 		}
 	}
