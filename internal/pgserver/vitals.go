@@ -37,7 +37,7 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
 	defer cancel()
 	rows, err := l.Ask(brief, `SELECT pg_current_wal_flush_lsn(),
-		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event ~* '^wal(init)?(sync|write)$'), `+lostDatabases)
+		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(sync|write)$'), `+lostDatabases)
 	switch {
 	case err == nil && rows[0][2] != "":
 		return state.Vitals{Fault: filesLost(rows[0][2]).Error()}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -82,10 +83,11 @@ func (r Refusal) Error() string { return r.Reason.Error() }
 
 // Manager runs one loop for each primary on this node, and one for each replica.
 type Manager struct {
-	cfg   Config
-	ask   func(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error)
-	data  locks.ByName  // by component: held for a pass of its replica, and by Exclude
-	ended chan struct{} // capacity 1: a loop has ended
+	cfg     Config
+	ask     func(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error)
+	syncDir func(dir string) error
+	data    locks.ByName  // by component: held for a pass of its replica, and by Exclude
+	ended   chan struct{} // capacity 1: a loop has ended
 
 	mu        sync.Mutex // guards the maps, and what the loops say it does
 	primaries map[string]*primary
@@ -94,7 +96,7 @@ type Manager struct {
 
 // New returns a Manager that does nothing before Run.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
+	m := &Manager{cfg: cfg, syncDir: durable.SyncDir, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
 	m.ask = m.askPeer
 	return m
 }

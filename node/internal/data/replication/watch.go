@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -82,7 +83,14 @@ func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 	if r.Phase == state.Failed {
 		return state.Vitals{Fault: "its server does not start: " + r.Reason}
 	}
-	return p.member(p.component).Vitals(ctx)
+	v := p.member(p.component).Vitals(ctx)
+	// A server may wait for its disk where it reports no wait, or seem to wait for a lock. This sync then hangs too.
+	if seemsWell := v == (state.Vitals{}); seemsWell && p.cfg.Sick() {
+		if err := p.syncDir(p.cfg.StateDir(p.component)); errors.Is(err, syscall.EIO) {
+			v.Fault = "its disk fails"
+		}
+	}
+	return v
 }
 
 // reportPrimary does not wait for the local State, which a failing disk holds up.

@@ -3,12 +3,14 @@ package replication
 import (
 	"context"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -35,6 +37,31 @@ func TestWatchReportsWhatLasts(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestWatchTriesASickDiskItself(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		takes time.Duration
+		err   error
+		want  string
+	}{
+		"slow":   {takes: 12 * time.Second},
+		"stalls": {takes: time.Hour, want: "its disk does not answer"},
+		"fails":  {err: syscall.EIO, want: "its disk fails"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.Sync("n2")
+			s.n1.manager.cfg.Sick = func() bool { return true }
+			s.n1.manager.syncDir = func(string) error { wait.For(t.Context(), c.takes); return c.err }
+			go (&primary{loop: s.n1.manager.newLoop(s.component)}).watch(t.Context())
+			time.Sleep(30 * time.Second)
+			if got := s.n1.State().Replication.At(s.component).Failure; got != c.want {
+				t.Errorf("%s: the failure is %q", name, got)
+			}
+		})
+	}
 }
 
 func TestBeforeStart(t *testing.T) {
