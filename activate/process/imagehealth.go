@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -49,13 +47,8 @@ func onceListening(in activate.Instance, check probe) probe {
 
 // probeAnyListener succeeds if others can connect to some port in the network of a container.
 func probeAnyListener(_ context.Context, pid int) error {
-	for _, table := range []string{"tcp", "tcp6"} {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
-		for line := range strings.Lines(string(text)) {
-			if s, ok := activate.ParseSocket(line); ok && s.Listens() && !s.Local.Addr().IsLoopback() {
-				return nil
-			}
-		}
+	if len(publicPorts(pid)) > 0 {
+		return nil
 	}
 	return errors.New("it listens on no port")
 }

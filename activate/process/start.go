@@ -63,7 +63,10 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 	}
-	return endFirstStart(in, m.await(ctx, in, ready, st))
+	if err = m.await(ctx, in, ready, st); err == nil {
+		err = m.awaitDatabase(ctx, in, st.ID)
+	}
+	return endFirstStart(in, err)
 }
 
 // Arm has the keeper start the instance as soon as a client connects, with or without an agent.

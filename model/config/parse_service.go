@@ -103,6 +103,7 @@ func (p *parser) service(b block) {
 	}
 	p.serviceBlocks(d, c)
 	p.asImage(d)
+	p.read.database(d, c.has("database"))
 	p.read.scheduled(d, c)
 	p.read.completeSupervision(d)
 	p.settings(d, c.has("settings"))

@@ -80,6 +80,9 @@ func hasNeverRun(s *state.State, system string) bool {
 
 // checkSupervision refuses what nodes of an earlier release would ignore.
 func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
+	if spec.Launch.Database != "" && c.in.State.Version < state.EngineVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q has database, which not all nodes support yet", s.Name), upgradeHint)
+	}
 	h := s.Health
 	isNew := h != nil && (h.Retries > 0 || h.StartPeriod > 0 || h.Command == nil && spec.Health.Inherits())
 	shapesRequest := h != nil && h.Request != nil

@@ -50,6 +50,8 @@ type Launch struct {
 	Binds Binds `cbor:"25,keyasint,omitempty" json:"binds,omitempty"`
 	// Container is zero unless the service has isolation = "container". Since Version 9.
 	Container Container `cbor:"30,keyasint,omitzero" json:"container,omitzero"`
+	// Database is the engine that the model names for an image; "" = its node looks at the command. Since Version 15.
+	Database Engine `cbor:"45,keyasint,omitempty" json:"database,omitempty"`
 	// Supervision is zero for a program that is meant to run for ever. Since Version 9.
 	Supervision Supervision `cbor:"40,keyasint,omitzero" json:"supervision,omitzero"`
 }

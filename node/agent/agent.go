@@ -32,6 +32,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // Replica is this node's copy of State, and the way to change it.
@@ -70,6 +71,9 @@ type Config struct {
 	Peers   *peer.Client
 	Routes  Routes // optional
 	Log     *slog.Logger
+	// Objects and Keys are those of States. Without them, databases in images are verified only as files.
+	Objects *snapshotstore.Store
+	Keys    data.Keys
 
 	Emit         func(api.Event)
 	Journal      func() (*state.State, error)                  // not used: Replica.State must be as new as the journal

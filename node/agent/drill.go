@@ -65,7 +65,7 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 		d.report.Reason = comparedAsStream + "; the service was not started"
 	}
 	for _, m := range o.Members {
-		d.report.Reason = redact(d.report.Reason, m.Secrets)
+		d.report.Reason, d.report.Unread = redact(d.report.Reason, m.Secrets), redact(d.report.Unread, m.Secrets)
 	}
 	return d.report
 }
@@ -312,7 +312,7 @@ func (d *drillRun) runSandbox(ctx context.Context) error {
 	go func() { out.CloseWithError(sandbox.Run(ctx, spec, bytes.NewReader(input), out)) }()
 	report, err := drill.Follow(messages, d.tell)
 	_, _ = io.Copy(io.Discard, messages) // until the sandbox has ended
-	switch d.report.Amounts, d.report.Omitted = report.Amounts, report.Omitted; {
+	switch d.report.Amounts, d.report.Omitted, d.report.Unread = report.Amounts, report.Omitted, report.Unread; {
 	case err != nil || ctx.Err() != nil:
 		return activate.Untried(cmp.Or(context.Cause(ctx), err))
 	case report.Verdict == state.DrillUntried:

@@ -98,6 +98,11 @@ func (c *scratchSite) run(ctx context.Context) error {
 		}
 	}
 	c.tell(drill.Verifying, c.Subject())
+	for _, m := range c.Members {
+		if err := c.readDatabase(ctx, m); err != nil {
+			return err
+		}
+	}
 	return c.verify(ctx, c.Members[len(c.Members)-1])
 }
 

@@ -24,6 +24,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"park files of its user id", a.instances.parkFormer},
 		{"unpack image", a.unpackImage},
 		{"check", a.instances.check},
+		{"check database", a.instances.checkDatabase},
 		{"check server", a.instances.checkArrival},
 		{"visit what it replaces", a.recordBaselines},
 		{"save ahead", a.saveAhead},

@@ -106,11 +106,15 @@ func (a *Agent) snapshotAlone(ctx context.Context, r state.Instance, why string,
 	if r.Phase != state.Active { // its callers wait
 		users = data.Ended
 	}
+	_, freezes := a.FrozenForSnapshot(s, r)
+	if !a.instances.flushDatabases(ctx, s, r.InstanceSpec) { // then only a stop saves their data
+		freezes = s.Policy(r.System, r.Service).Freeze
+	}
 	d, err := a.instances.dump(ctx, s, r, users)
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if _, freezes := a.FrozenForSnapshot(s, r); freezes || before > 0 || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
+		if freezes || before > 0 || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -140,7 +144,8 @@ func (a *Agent) FrozenForSnapshot(s *state.State, r state.Instance) (writers []s
 	if a.instances.othersWrite(r.InstanceSpec) {
 		return s.UsersOf(r.InstanceSpec), true
 	}
-	return []string{r.Key}, s.Policy(r.System, r.Service).Freeze || r.IsJob() // a run cannot be begun again
+	_, isDatabase := a.instances.databaseOf(s, r.InstanceSpec)
+	return []string{r.Key}, s.Policy(r.System, r.Service).Freeze || isDatabase || r.IsJob() // a run cannot be begun again
 }
 
 // restartError says that an instance does not start after the work on its data.

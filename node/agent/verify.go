@@ -115,10 +115,17 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 			err = a.cfg.States.CompareAsStream(ctx, s, snap)
 		}
 	}
+	var unread string
+	if err == nil && !asStream {
+		unread, err = a.instances.verifyDatabases(ctx, s, r.InstanceSpec, snap)
+	}
 	v.At, v.Took = time.Now().UTC(), time.Since(began)
 	switch {
 	case err == nil && asStream:
 		v.Verdict, v.Reason = state.VerdictVerified, comparedAsStream
+	case err == nil && unread != "":
+		v.Verdict, v.Reason = state.VerdictVerified, state.BriefReason("only as files: "+unread)
+		a.cfg.emit("state-failed", r.InstanceSpec, "snapshot %d was verified %s", snap.Generation, v.Reason)
 	case err == nil && len(omitted) > 0:
 		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the scratch instance lacked %s", &omitted))
 	case err == nil:

@@ -36,6 +36,7 @@ func (a *Agent) snapshotVolumes(ctx context.Context, r state.Instance, group []s
 		s, done, err := a.hold(ctx, v)
 		if err == nil {
 			defer done()
+			a.instances.flushDatabases(ctx, s, v.InstanceSpec) // else its last save must do
 			warm, err = a.instances.dump(ctx, s, v, data.Running)
 		}
 		switch {

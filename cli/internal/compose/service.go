@@ -42,7 +42,7 @@ type service struct {
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
 	s := &service{ServiceConfig: c, at: place{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
-	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline")
+	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database")
 	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	s.isJob = strings.HasSuffix(s.Deploy.Mode, "-job") || s.extension.has("schedule")
 	for _, other := range t.project.spec.Services {
@@ -60,7 +60,7 @@ func (t *translator) service(s *service) {
 		t.set(s.at, "isolation", "container")
 		t.dependencies(s)
 		t.networks(s)
-		t.pass(s.extension, "schedule")
+		t.pass(s.extension, "schedule", "database")
 		t.instances(s)
 		if s.isJob {
 			t.notForJobs(s)

@@ -57,6 +57,7 @@ var Blocks = byName(
 		{"strict", "with `replicas`: commits wait while there is no replica", `true`, "`false`"},
 		{"version", "of type `postgresql`: the major version. Raising it upgrades the data", `17`, "that of the data; at first the newest that enough nodes have"},
 		{"exclusive", "at most one instance runs anywhere, even during a network partition: see [STATE.md](STATE.md)", `true`, "services with managed state, and those that use their files"},
+		{"database", "with an image: the [database](IMAGE-DATABASES.md) that it runs, `\"postgresql\"`, `\"mysql\"`, `\"redis\"` or `\"none\"`", `"postgresql"`, "by its command"},
 		{"isolation", "with an image: `\"container\"` gives it users, processes, a host name and a network of its own: see [Containers](IMAGES.md#containers)", `"container"`, "`\"process\"`"},
 		{"container", "the service in which this one runs, such as a database server: see [Containers](TYPES.md#containers)", `"postgres"`, "the only service that provides a container for its type; without one, the server on its node"},
 		{"settings", "for types other than `process` and `job`: see [Types](TYPES.md#types)", `{ gitDefaultBranch = "trunk" }`, ""},

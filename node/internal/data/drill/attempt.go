@@ -208,6 +208,9 @@ func (a *attempt) take(r Report, node string, opening time.Duration) {
 	if r.Verdict == state.DrillPassed && len(r.Omitted) > 0 {
 		a.notef("the restore left out %s", state.BriefReason(strings.Join(r.Omitted, ", ")))
 	}
+	if r.Verdict == state.DrillPassed && r.Unread != "" {
+		a.notef("%s", state.BriefReason(r.Unread))
+	}
 	if r.Restore > 0 {
 		a.result.Restore = opening + r.Restore
 	}

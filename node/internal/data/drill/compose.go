@@ -21,14 +21,37 @@ const (
 	slowestRate = 1 << 20
 )
 
+// NewOrder returns an order without members for services of a system.
+func NewOrder(s *state.State, system string) Order {
+	c := s.Cluster
+	o := Order{ID: rand.Text(), Version: s.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL}, Timeout: baseTimeout}
+	o.Names = slices.DeleteFunc(routing.Build(s, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
+		return n.Node != "" && n.System != system // the order stays small
+	})
+	return o
+}
+
+// Add appends a member, and the time that its data take.
+func (o *Order) Add(m Member) {
+	o.Members = append(o.Members, m)
+	o.Timeout = min(o.Timeout+time.Duration(m.Snapshot.Size/slowestRate)*time.Second, maxTimeout)
+}
+
+// NewMember returns an instance as a member without data and secrets.
+func NewMember(s *state.State, r state.InstanceSpec) Member {
+	m := Member{Spec: r, Places: []Place{placeOf(s, r)}}
+	for _, other := range s.ServiceInstances(r.System, r.Service) {
+		if other.Node != r.Node && !other.Obsolete && other.Index == 0 {
+			m.Places = append(m.Places, placeOf(s, other.InstanceSpec))
+		}
+	}
+	return m
+}
+
 // compose makes the order for the subject as it was at the time of a backup.
 func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
-	c := a.then.Cluster
-	a.order = Order{ID: rand.Text(), Version: a.then.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL},
-		Verify: a.verifyFor(subject).Words(), Timeout: baseTimeout}
-	a.order.Names = slices.DeleteFunc(routing.Build(a.then, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
-		return n.Node != "" && n.System != subject.System // the order stays small
-	})
+	a.order = NewOrder(a.then, subject.System)
+	a.order.Verify = a.verifyFor(subject).Words()
 	a.members, a.unconfined = plan.DrillMembers(a.then, subject)
 	for _, service := range a.unconfined {
 		a.notef("%s cannot be cut off from production, and was left out", service)
@@ -38,8 +61,7 @@ func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
 		if err != nil {
 			return fmt.Errorf("%w: %w", errIncomplete, err)
 		}
-		a.order.Members = append(a.order.Members, m)
-		a.order.Timeout = min(a.order.Timeout+time.Duration(m.Snapshot.Size/slowestRate)*time.Second, maxTimeout)
+		a.order.Add(m)
 	}
 	if subject.Spec.Type == types.Volume {
 		a.order.AfterSubject = len(a.members) - 1 - slices.IndexFunc(a.members, func(r state.InstanceSpec) bool { return r.Key == subject.Key })
@@ -60,12 +82,7 @@ func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
 }
 
 func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
-	m = Member{Spec: r, Places: []Place{placeOf(a.then, r)}}
-	for _, other := range a.then.ServiceInstances(r.System, r.Service) {
-		if other.Node != r.Node && !other.Obsolete && other.Index == 0 {
-			m.Places = append(m.Places, placeOf(a.then, other.InstanceSpec))
-		}
-	}
+	m = NewMember(a.then, r)
 	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(b.Packages, tree) }) {
 		return m, fmt.Errorf("it lacks a package of %s", r.Service)
 	}

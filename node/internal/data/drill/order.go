@@ -94,6 +94,7 @@ type Report struct {
 	Amounts state.Amounts
 	Omitted []string // see activate.Payload.Omit
 	NoRoom  bool     `json:",omitempty"` // that is why it is untried
+	Unread  string   `json:",omitempty"` // why a database in an image has not read all its data
 }
 
 // Sources returns the remote's objects of a component's snapshots, or for "" those of the packages.

@@ -1,0 +1,196 @@
+package process
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// answerWithin bounds the wait for a database that is ready by all other signs. It may only be asked in the wrong way.
+	answerWithin = 5 * time.Minute
+	pingTimeout  = 10 * time.Second
+	maxFileHead  = 16 << 10 // bytes
+	maxResult    = 64 << 20 // bytes of a command's output
+)
+
+// DatabaseOf returns the database server that an instance runs from its image, if any.
+func DatabaseOf(in activate.Instance) (database.Server, bool) {
+	l := in.Spec.Launch
+	if !l.Image || in.Type != Type {
+		return database.Server{}, false
+	}
+	filled, c, err := asImageSays(in)
+	if err != nil { // it is not here yet, or the start reports the error
+		return database.Server{}, false
+	}
+	p := database.Program{Named: l.Database, Command: c.Command(in.Spec.Command, true), Default: c.Cmd,
+		Env: filled.Spec.Env, Dir: filled.Spec.Dir, Volumes: volumes.Of(l, c.Volumes)}
+	if !l.Bare {
+		p.Entrypoint = c.Entrypoint
+	}
+	return database.Recognise(p)
+}
+
+// VolumeFiles returns the files that an instance would find in its volumes on this node.
+func VolumeFiles(in activate.Instance) database.Files {
+	c, _ := readImage(in.Package) // as in DatabaseOf
+	all := volumesOf(in, c)
+	var binds []state.Bind
+	for _, v := range all {
+		binds = append(binds, v.Bind)
+	}
+	return func(at string) string {
+		i, below := database.VolumeAt(binds, at)
+		if i < 0 {
+			return ""
+		}
+		if note, _ := all[i].stored.Note(); note != nil && len(note.Starts) > 0 { // the start sets these files aside
+			return ""
+		}
+		return headOf(all[i].stored.Dir(), path.Join(all[i].Subpath, below))
+	}
+}
+
+// headOf returns the beginning of a service's regular file; "" if there is none.
+func headOf(dir, name string) string {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return ""
+	}
+	defer root.Close()
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	head, _ := io.ReadAll(io.LimitReader(f, maxFileHead))
+	return string(head)
+}
+
+// SessionWith returns the way to ask the database of an instance whose main process is pid.
+func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
+	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
+	if isContainer(in) {
+		s.Ports = publicPorts(pid)
+	}
+	s.Console = func(ctx context.Context, c database.Command) (database.Result, error) {
+		return runInImage(ctx, in, pid, c)
+	}
+	return s
+}
+
+func runInImage(ctx context.Context, in activate.Instance, pid int, c database.Command) (res database.Result, err error) {
+	if in, _, err = asImageSays(in); err != nil {
+		return res, err
+	}
+	// A server overwrites its own environment with its title.
+	b := Beside{Env: c.Env, Given: &Environment{Dir: in.Spec.Dir}}
+	for name, value := range in.Spec.Env {
+		b.Given.Variables = append(b.Given.Variables, name+"="+value)
+	}
+	if b.Argv, err = find(in, c.Argv, b.Given.Variables); err != nil {
+		return res, err
+	}
+	if b.Stdin, err = os.OpenFile(os.DevNull, os.O_RDWR, 0); err != nil {
+		return res, err
+	}
+	defer b.Stdin.Close()
+	var stdout, stderr func() string
+	if b.Stderr, stderr, err = collect(maxSaid); err != nil {
+		return res, err
+	}
+	defer func() { res.Stderr = stderr() }()
+	if b.Stdout = b.Stdin; !c.Discard {
+		if b.Stdout, stdout, err = collect(maxResult); err != nil {
+			return res, err
+		}
+		defer func() { res.Stdout = stdout() }()
+	}
+	res.Code, err = b.Run(ctx, pid)
+	return res, cmp.Or(ctx.Err(), err)
+}
+
+// awaitDatabase follows await. It waits while the database of an image is being filled, recovers, or loads its data.
+// Only an exit fails the start: a server that was never asked before must not stop working because of the question.
+func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id string) error {
+	server, ok := DatabaseOf(in)
+	if !ok || in.Spec.Launch.Supervision.NoImageHealth {
+		return nil
+	}
+	for pause := firstProbe; ctx.Err() == nil; pause = min(2*pause, probeAtMost) {
+		attempts, err := m.attempts(ctx, in)
+		if err != nil {
+			return err
+		}
+		switch i := slices.IndexFunc(attempts, func(s keeper.Status) bool { return s.ID == id && s.State == keeper.Running }); {
+		case i < 0:
+			return m.ended(ctx, in, id)
+		case takesClients(ctx, in, server, attempts[i].PID):
+			return nil
+		case attempts[i].Age > min(in.Spec.ReadyWithin(), answerWithin):
+			m.log.Warn("a database does not answer, and counts as ready", "service", in.Service)
+			return nil
+		}
+		wait.For(ctx, pause)
+	}
+	return context.Cause(ctx)
+}
+
+// takesClients does not count the server with which an entry point fills a new database. That one has no public port, and is
+// not the main process.
+func takesClients(ctx context.Context, in activate.Instance, server database.Server, pid int) bool {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	listens := func() bool {
+		if isContainer(in) {
+			return len(publicPorts(pid)) > 0
+		}
+		return probeAllPorts(in)(ctx, pid) == nil
+	}
+	listened := listens()
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	if !listened && database.EngineOf(string(bytes.TrimSpace(name))) == "" {
+		return false
+	}
+	switch SessionWith(in, server, pid).Ping(ctx) {
+	case database.Serving:
+		return true
+	case database.Starting:
+		return false
+	default:
+		return listened && ctx.Err() == nil && listens() // it may just have given up
+	}
+}
+
+// publicPorts returns the TCP ports to which others can connect in the network of a container.
+func publicPorts(pid int) (ports []int) {
+	for _, table := range []string{"tcp", "tcp6"} {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
+		for line := range strings.Lines(string(text)) {
+			if s, ok := activate.ParseSocket(line); ok && s.Listens() && !s.Local.Addr().IsLoopback() {
+				ports = append(ports, int(s.Local.Port()))
+			}
+		}
+	}
+	return ports
+}

@@ -1,0 +1,124 @@
+package database
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+)
+
+type postgreSQL struct{}
+
+func (postgreSQL) servers() []string { return []string{"postgres", "postmaster"} }
+func (postgreSQL) usualPort() int    { return 5432 }
+
+func (postgreSQL) dataDir(s Server) string {
+	return cmp.Or(s.option("data_directory"), s.option("-D"), s.env["PGDATA"], "/var/lib/postgresql/data")
+}
+
+func (postgreSQL) damageSigns() []string {
+	return []string{"invalid page", "could not read block", "checksum verification failed", "incorrect checksum", "missing chunk number",
+		"unexpected chunk", "data is corrupt", "unexpected zero page", "could not access status of transaction", "invalid memory alloc request",
+		`could not open file "base/`, `could not open file "global/`, "could not locate a valid checkpoint", damagedRelation}
+}
+
+const damagedRelation = "a table or an index is damaged"
+
+func (postgreSQL) whyUnopenable(s Server, files Files) string {
+	image := seriesOf(s.env["PG_MAJOR"])
+	if convertsItself := s.env["PGTARGET"] != ""; !image.known() || convertsItself { // as pgautoupgrade does
+		return ""
+	}
+	for _, dir := range append([]string{s.DataDir}, dirsOfOtherMajors(s.DataDir, image)...) {
+		switch data := seriesOf(files(path.Join(dir, "PG_VERSION"))); {
+		case data == image:
+			return ""
+		case data.known():
+			return fmt.Sprintf("it has PostgreSQL %v, and %s is of PostgreSQL %v", image, dir, data)
+		}
+	}
+	return ""
+}
+
+// dirsOfOtherMajors returns where the data may be if an image has a directory for each major version, as those since 18 do.
+func dirsOfOtherMajors(dataDir string, image series) []string {
+	const within = 10 // major versions
+	top, versioned := strings.CutSuffix(dataDir, "/"+image.String()+"/docker")
+	if !versioned {
+		return nil
+	}
+	dirs := []string{top, path.Join(top, "data")}
+	for major := image.major - within; major <= image.major+within; major++ {
+		dirs = append(dirs, path.Join(top, strconv.Itoa(major), "docker"))
+	}
+	return dirs
+}
+
+// logins returns the ways in for the superuser that the entry point has made: the socket, and TCP.
+func (postgreSQL) logins(ctx context.Context, s Session) []Command {
+	env := []string{"PGPORT=" + s.port(), "PGOPTIONS=-c statement_timeout=0",
+		"PGUSER=" + cmp.Or(s.variable(ctx, "POSTGRES_USER"), "postgres"),
+		"PGPASSWORD=" + s.variable(ctx, "POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD", "PGPASSWORD")}
+	return []Command{{Env: env, Argv: []string{"--host=/var/run/postgresql"}}, {Env: env, Argv: []string{"--host=127.0.0.1"}}}
+}
+
+func (p postgreSQL) ping(ctx context.Context, s Session) Answer {
+	const rejects = 1 // the exit status of pg_isready
+	logins := p.logins(ctx, s)
+	if len(s.Ports) == 0 {
+		logins = logins[:1]
+	}
+	for _, login := range logins {
+		switch res, err := s.run(ctx, login.with("--dbname=postgres"), "pg_isready"); {
+		case err == nil:
+			return Serving
+		case errors.Is(err, ErrNoAccess):
+			return Unknown
+		case res.Code == rejects:
+			return Starting
+		}
+	}
+	return Silent
+}
+
+func (postgreSQL) flush(context.Context, Session) error { return nil } // commits are in its WAL
+
+func (p postgreSQL) logIn(ctx context.Context, s Session) (_ Command, failed error) {
+	for _, login := range p.logins(ctx, s) {
+		login = login.with("--no-password")
+		res, err := s.run(ctx, login.with("--dbname=template1", "-XAtc", "SHOW is_superuser"), "psql")
+		if err == nil && strings.TrimSpace(res.Stdout) == "on" {
+			return login, nil
+		}
+		failed = cmp.Or(failed, err, errors.New("POSTGRES_USER is no superuser"))
+	}
+	return Command{}, s.refused(failed)
+}
+
+// readAll dumps all rows. A dump reads no index, so two more programs follow. Those need a right and an extension that may be
+// missing, and so only their findings count.
+func (p postgreSQL) readAll(ctx context.Context, s Session) error {
+	login, err := p.logIn(ctx, s)
+	if err != nil {
+		return err
+	}
+	quiet := login
+	quiet.Discard = true
+	if res, err := s.run(ctx, quiet, "pg_dumpall"); err != nil && mentions(res.Stderr, "max_locks_per_transaction", "pg_hba.conf") {
+		return s.refused(err)
+	} else if err != nil {
+		return err
+	}
+	everyPage := quiet.with("--pgdata=-", "--format=tar", "--wal-method=none", "--checkpoint=fast")
+	if _, err := s.run(ctx, everyPage, "pg_basebackup"); err != nil && s.ShowsDamage(err.Error()) {
+		return err
+	}
+	const foundDamage = 2 // the exit status of pg_amcheck
+	if res, err := s.run(ctx, login.with("--all", "--install-missing"), "pg_amcheck"); res.Code == foundDamage && !mentions(res.Stdout, "server closed", "out of memory") {
+		return fmt.Errorf("%s: %w", damagedRelation, err)
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package database
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+type redis struct{}
+
+func (redis) servers() []string { return []string{"redis-server", "valkey-server"} }
+func (redis) usualPort() int    { return 6379 }
+
+func (redis) dataDir(s Server) string { return cmp.Or(s.option("--dir"), s.dir) }
+
+func (redis) damageSigns() []string {
+	return []string{"wrong rdb checksum", "wrong signature", "error in rdb reading", "rdb crc error", "unexpected eof reading rdb", "rdb error detected", "bad file format"}
+}
+
+var (
+	rdbHeader   = regexp.MustCompile(`^(?:REDIS(\d{4})|VALKEY(\d{3}))`)
+	baseOfLog   = regexp.MustCompile(`(?m)^file (\S+) .*type b`)
+	requirePass = regexp.MustCompile(`(?m)^\s*requirepass\s+["']?(.*?)["']?\s*$`)
+)
+
+func (redis) whyUnopenable(s Server, files Files) string {
+	name := cmp.Or(s.option("--dbfilename"), "dump.rdb")
+	if base := baseOfLog.FindStringSubmatch(files(path.Join(s.DataDir, "appendonlydir/appendonly.aof.manifest"))); base != nil && s.option("--appendonly") == "yes" {
+		name = path.Join("appendonlydir", base[1])
+	}
+	header := rdbHeader.FindStringSubmatch(files(path.Join(s.DataDir, name)))
+	if header == nil || s.option("--rdb-version-check") == "relaxed" {
+		return ""
+	}
+	format, _ := strconv.Atoi(header[1] + header[2])
+	if newest := newestRDB(s.env); newest > 0 && format > newest {
+		return fmt.Sprintf("it reads the RDB format up to version %d, and %s has version %d", newest, name, format)
+	}
+	return ""
+}
+
+// newestRDB returns the last version of the format that an image reads; 0 = unknown.
+func newestRDB(env map[string]string) int {
+	switch valkey, version := seriesOf(env["VALKEY_VERSION"]), seriesOf(env["REDIS_VERSION"]); {
+	case valkey.before(series{9, 0}):
+		return 11
+	case valkey.known():
+	case version.before(series{7, 0}):
+		return 9
+	case version.before(series{7, 2}):
+		return 10
+	case version.before(series{7, 4}):
+		return 11
+	case version.before(series{8, 0}):
+		return 12
+	}
+	return 0
+}
+
+// ask returns the reply to a command. The client prints an error as it does any other reply.
+func (redis) ask(ctx context.Context, s Session, login Command, words ...string) (string, error) {
+	res, err := s.run(ctx, login.with(words...), "redis-cli", "valkey-cli")
+	return strings.TrimSpace(res.Stdout), err
+}
+
+// greet returns a login, and the reply to its PING.
+func (r redis) greet(ctx context.Context, s Session) (login Command, reply string, err error) {
+	switch socket := s.option("--unixsocket"); {
+	case socket != "":
+		login.Argv = []string{"-s", socket}
+	case len(s.Ports) > 0:
+		login.Argv = []string{"-p", s.port()}
+	default: // in the node's network, the usual port may be another server's
+		return login, "", errors.New("it listens on no known port")
+	}
+	if reply, err = r.ask(ctx, s, login, "PING"); !strings.HasPrefix(reply, "NOAUTH") {
+		return login, reply, err
+	}
+	login.Env = []string{"REDISCLI_AUTH=" + r.password(ctx, s)} // Valkey's client reads it too
+	reply, err = r.ask(ctx, s, login, "PING")
+	return login, reply, err
+}
+
+func (redis) password(ctx context.Context, s Session) string {
+	var configured string
+	if i := slices.IndexFunc(s.args, isConfigFile); i >= 0 {
+		for _, found := range requirePass.FindAllStringSubmatch(s.file(ctx, s.args[i]), -1) {
+			configured = found[1]
+		}
+	}
+	return cmp.Or(s.option("--requirepass"), configured, s.variable(ctx, "REDIS_PASSWORD", "VALKEY_PASSWORD"))
+}
+
+func (r redis) logIn(ctx context.Context, s Session) (Command, error) {
+	login, reply, err := r.greet(ctx, s)
+	if err != nil || reply != "PONG" {
+		return login, s.refused(cmp.Or(err, errors.New(brief(reply))))
+	}
+	return login, nil
+}
+
+func (r redis) ping(ctx context.Context, s Session) Answer {
+	switch _, reply, err := r.greet(ctx, s); {
+	case errors.Is(err, ErrNoAccess):
+		return Unknown
+	case strings.HasPrefix(reply, "LOADING"):
+		return Starting
+	case reply == "":
+		return Silent
+	}
+	return Serving
+}
+
+// readAll need only ask: a server that answers has loaded all its data.
+func (r redis) readAll(ctx context.Context, s Session) error {
+	_, err := r.logIn(ctx, s)
+	return err
+}
+
+// flush has the server save its dataset, unless it logs each write or is only a cache.
+func (r redis) flush(ctx context.Context, s Session) error {
+	login, err := r.logIn(ctx, s)
+	if err != nil {
+		return err
+	}
+	facts, err := r.awaitSaved(ctx, s, login) // a save that is under way lacks the latest writes
+	if err != nil || slices.Contains(facts, "aof_enabled:1") || slices.Contains(facts, "rdb_changes_since_last_save:0") {
+		return err
+	}
+	const noSavePoints = "save"
+	if reply, err := r.ask(ctx, s, login, "CONFIG", "GET", "save"); err != nil || reply == noSavePoints {
+		return err
+	}
+	if reply, err := r.ask(ctx, s, login, "BGSAVE"); !mentions(reply, "saving started", "save already in progress") {
+		return cmp.Or(err, errors.New("BGSAVE: "+brief(reply)))
+	}
+	if facts, err = r.awaitSaved(ctx, s, login); err == nil && !slices.Contains(facts, "rdb_last_bgsave_status:ok") {
+		err = errors.New("BGSAVE has failed; its log says why")
+	}
+	return err
+}
+
+// awaitSaved returns the lines of INFO once no save is under way.
+func (r redis) awaitSaved(ctx context.Context, s Session, login Command) ([]string, error) {
+	for ; ctx.Err() == nil; wait.For(ctx, pollEvery) {
+		reply, err := r.ask(ctx, s, login, "INFO", "persistence")
+		if facts := strings.Fields(reply); err != nil || !slices.Contains(facts, "rdb_bgsave_in_progress:1") {
+			return facts, err
+		}
+	}
+	return nil, context.Cause(ctx)
+}

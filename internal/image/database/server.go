@@ -1,0 +1,172 @@
+// Package database knows the database servers that people run from images: how to recognise one, whether it can open the data
+// that are there, and what to ask it with its own programs. It does no I/O: callers bring a Console, or Files.
+//
+// An image is somebody else's, and may be set up in ways that nothing here foresees. So only a clear sign counts against
+// its data. In doubt the answer is ErrNoAccess, and callers treat the data as plain files.
+package database
+
+import (
+	"context"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Program is what a service runs, with the defaults of its image.
+type Program struct {
+	Named      state.Engine // by the model
+	Entrypoint []string
+	Command    []string
+	Default    []string // the image's own command
+	Env        map[string]string
+	Dir        string
+	Volumes    []state.Bind
+}
+
+// Server is a database server in an image.
+type Server struct {
+	Engine  state.Engine
+	DataDir string     // as it sees it
+	Volume  state.Bind // that has DataDir
+
+	args []string
+	env  map[string]string
+	dir  string
+}
+
+// engine is what differs between the families of servers.
+type engine interface {
+	servers() []string
+	usualPort() int
+	dataDir(Server) string
+	// whyUnopenable returns "" unless the server is known not to open the data.
+	whyUnopenable(Server, Files) string
+	ping(context.Context, Session) Answer
+	flush(context.Context, Session) error
+	readAll(context.Context, Session) error
+	// damageSigns are parts of the messages about damaged data, in lower case.
+	damageSigns() []string
+}
+
+var engines = map[state.Engine]engine{state.EnginePostgreSQL: postgreSQL{}, state.EngineMySQL: mySQL{}, state.EngineRedis: redis{}}
+
+// Recognise returns the server of a program whose command starts one, and whose data lie in a volume. A named one needs only a volume.
+func Recognise(p Program) (s Server, ok bool) {
+	words := p.words()
+	s = Server{Engine: p.Named, args: words, env: p.Env, dir: p.Dir}
+	if s.Engine == "" && len(words) > 0 && !slices.Contains(words, "--sentinel") {
+		s.Engine = EngineOf(words[0])
+	}
+	e, known := engines[s.Engine]
+	if !known {
+		return Server{}, false
+	}
+	if s.DataDir = path.Clean(e.dataDir(s)); !path.IsAbs(s.DataDir) {
+		s.DataDir = path.Join(p.Dir, s.DataDir)
+	}
+	i, _ := VolumeAt(p.Volumes, s.DataDir)
+	if i < 0 && p.Named != "" {
+		i = slices.IndexFunc(p.Volumes, func(v state.Bind) bool { return !v.ReadOnly })
+	}
+	if i < 0 || p.Volumes[i].ReadOnly {
+		return Server{}, false
+	}
+	s.Volume = p.Volumes[i]
+	return s, true
+}
+
+// EngineOf returns the engine of a server's program; "" for another program.
+func EngineOf(program string) state.Engine {
+	for name, e := range engines {
+		if slices.Contains(e.servers(), path.Base(program)) {
+			return name
+		}
+	}
+	return ""
+}
+
+// VolumeAt returns the index of the innermost volume that has a clean path, and the path below that volume; -1 if none has it.
+func VolumeAt(volumes []state.Bind, at string) (index int, below string) {
+	index = -1
+	for i, v := range volumes {
+		if rest, inside := strings.CutPrefix(at+"/", v.At+"/"); inside && (index < 0 || len(v.At) > len(volumes[index].At)) {
+			index, below = i, path.Clean(rest)
+		}
+	}
+	return index, below
+}
+
+// words returns the command as the entry point will run it.
+func (p Program) words() []string {
+	words := p.Command
+	if len(p.Entrypoint) > 0 && (EngineOf(p.Entrypoint[0]) != "" || isShell(p.Entrypoint[0]) && slices.Contains(p.Entrypoint, "-c")) {
+		words = slices.Concat(p.Entrypoint, words)
+	}
+	if len(words) > 2 && isShell(words[0]) && strings.HasSuffix(words[1], "c") {
+		words = lastCommand(words[2], p.Env)
+	}
+	for len(words) > 0 && (words[0] == "exec" || path.Base(words[0]) == "docker-entrypoint.sh") {
+		words = words[1:]
+	}
+	if onlyOptions := len(words) > 0 && (strings.HasPrefix(words[0], "-") || isConfigFile(words[0])); onlyOptions && len(p.Default) > 0 {
+		return slices.Concat(p.Default[:1], words)
+	}
+	return words
+}
+
+func isShell(program string) bool {
+	return slices.Contains([]string{"sh", "bash", "ash", "dash"}, path.Base(program))
+}
+
+func isConfigFile(word string) bool { return strings.HasSuffix(word, ".conf") }
+
+const maxScript = 16 << 10 // bytes
+
+var shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|&&|[;\n]|[^\s;]+`)
+
+// lastCommand returns the words with which a simple shell script ends. It knows variables, and quotes around whole words.
+func lastCommand(script string, env map[string]string) (words []string) {
+	if len(script) > maxScript {
+		return nil
+	}
+	for _, word := range shellWord.FindAllString(strings.ReplaceAll(strings.TrimRight(script, "; \t\n"), "\\\n", " "), -1) {
+		switch {
+		case word == "&&" || word == ";" || word == "\n":
+			words = nil
+		case word[0] == '\'':
+			words = append(words, strings.Trim(word, "'"))
+		default:
+			words = append(words, os.Expand(strings.Trim(word, `"`), func(name string) string {
+				name, _, _ = strings.Cut(name, ":")
+				return env[name]
+			}))
+		}
+	}
+	return words
+}
+
+// option returns the last value of an argument that is written as NAME VALUE or NAME=VALUE.
+func (s Server) option(names ...string) (value string) {
+	for i, arg := range s.args {
+		if end := strings.IndexAny(arg, "= "); end > 0 && slices.Contains(names, arg[:end]) {
+			value = arg[end+1:]
+		} else if slices.Contains(names, arg) && i+1 < len(s.args) {
+			value = s.args[i+1]
+		}
+	}
+	return value
+}
+
+// ShowsDamage reports whether the output of the server or its programs says that data are damaged.
+func (s Server) ShowsDamage(output string) bool {
+	return mentions(output, engines[s.Engine].damageSigns()...)
+}
+
+func mentions(text string, signs ...string) bool {
+	text = strings.ToLower(text)
+	return slices.ContainsFunc(signs, func(sign string) bool { return strings.Contains(text, sign) })
+}

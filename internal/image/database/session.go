@@ -1,0 +1,129 @@
+package database
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+// ErrNoAccess says that a program or a login is missing. It says nothing about the data.
+var ErrNoAccess = errors.New("no access")
+
+const pollEvery = 200 * time.Millisecond
+
+// Command is a program of the image. Passwords go into Env.
+type Command struct {
+	Argv, Env []string
+	Discard   bool // its standard output is not needed, and may be large
+}
+
+// Result is how a command has ended.
+type Result struct {
+	Stdout, Stderr string
+	Code           int
+}
+
+// Console runs a command beside the server. An error means that it could not be run.
+type Console func(context.Context, Command) (Result, error)
+
+// Session asks a running server.
+type Session struct {
+	Server
+	Console Console
+	Ports   []int // on which it listens, as far as that is known
+}
+
+// Answer is what a server says to a client.
+type Answer int
+
+// Answers.
+const (
+	Unknown  Answer = iota // the image has no program to ask with
+	Silent                 // no connection
+	Starting               // it recovers or loads its data
+	Serving                // even if it refuses the login
+)
+
+// Ping asks whether the server takes clients.
+func (s Session) Ping(ctx context.Context) Answer { return engines[s.Engine].ping(ctx, s) }
+
+// Flush returns when the server's files have all that an orderly stop would have saved, so that it need only be paused for a copy.
+func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flush(ctx, s) }
+
+// ReadAll has the server read all its data. It may change them, so it is only for a scratch server.
+func (s Session) ReadAll(ctx context.Context) error {
+	for s.Ping(ctx) == Starting && ctx.Err() == nil {
+		wait.For(ctx, pollEvery)
+	}
+	if err := engines[s.Engine].readAll(ctx, s); ctx.Err() == nil {
+		return err
+	}
+	return context.Cause(ctx)
+}
+
+func (s Session) port() string {
+	if usual := engines[s.Engine].usualPort(); len(s.Ports) == 0 || slices.Contains(s.Ports, usual) {
+		return strconv.Itoa(usual)
+	}
+	return strconv.Itoa(slices.Min(s.Ports))
+}
+
+// run runs the first of some programs that the image has. c.Argv has only the arguments.
+func (s Session) run(ctx context.Context, c Command, programs ...string) (res Result, err error) {
+	args := c.Argv
+	for _, program := range programs {
+		c.Argv = append([]string{program}, args...)
+		if res, err = s.Console(ctx, c); err != nil {
+			continue
+		}
+		if res.Code != 0 {
+			err = fmt.Errorf("%s: exit status %d: %s", program, res.Code, brief(res.Stderr+" "+res.Stdout))
+		}
+		return res, err
+	}
+	return Result{}, fmt.Errorf("%w: %w", ErrNoAccess, err)
+}
+
+// refused returns the error for a server that took no login. Damage can be the reason for that, too.
+func (s Session) refused(err error) error {
+	if errors.Is(err, ErrNoAccess) || s.ShowsDamage(err.Error()) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrNoAccess, err)
+}
+
+// variable returns the first of some variables that is set. As for the entry points, NAME_FILE may name a file with the value.
+func (s Session) variable(ctx context.Context, names ...string) string {
+	for _, name := range names {
+		if value := cmp.Or(s.env[name], s.file(ctx, s.env[name+"_FILE"])); value != "" {
+			return value
+		}
+	}
+	return ""
+}
+
+func (s Session) file(ctx context.Context, name string) string {
+	if name == "" {
+		return ""
+	}
+	res, _ := s.run(ctx, Command{Argv: []string{"--", name}}, "cat") // without it the login fails, and says so
+	return strings.TrimRight(res.Stdout, "\n")
+}
+
+// with returns a login's command with more arguments.
+func (c Command) with(args ...string) Command {
+	c.Argv = slices.Concat(c.Argv, args)
+	return c
+}
+
+func brief(output string) string {
+	const most = 1000 // bytes
+	return strings.Join(strings.Fields(strings.ToValidUTF8(output[:min(len(output), most)], "")), " ")
+}

@@ -1,0 +1,46 @@
+package database
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+)
+
+// Files returns the beginning of a file in a volume, by the path at which the server would see it; "" if there is none.
+type Files func(path string) string
+
+// CheckData returns an error if the server is known not to open the data. Its version is in the variables of the official images.
+func (s Server) CheckData(files Files) error {
+	why := engines[s.Engine].whyUnopenable(s, files)
+	if why == "" {
+		return nil
+	}
+	return fmt.Errorf("its image cannot open its data: %s. Keep the image that wrote them, or load a dump of them into a new volume. "+
+		`If the image converts them itself, write database = "none"`, why)
+}
+
+// series is the first two numbers of a version. The zero value is unknown.
+type series struct{ major, minor int }
+
+var seriesPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // Debian's versions begin with an epoch
+
+func seriesOf(version string) (s series) {
+	if found := seriesPattern.FindStringSubmatch(version); found != nil {
+		s.major, _ = strconv.Atoi(found[1])
+		s.minor, _ = strconv.Atoi(found[2])
+	}
+	return s
+}
+
+func (s series) known() bool { return s.major > 0 }
+
+func (s series) before(other series) bool {
+	return s.known() && (s.major < other.major || s.major == other.major && s.minor < other.minor)
+}
+
+func (s series) String() string {
+	if s.minor == 0 {
+		return strconv.Itoa(s.major)
+	}
+	return fmt.Sprintf("%d.%d", s.major, s.minor)
+}
