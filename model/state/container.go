@@ -3,6 +3,10 @@ package state
 // ContainerVersion is the first version in which a service may be a container.
 const ContainerVersion = 9
 
+// NodePathsVersion is the first version in which paths of a node hold their services, and in which containers have
+// NodeOwners, LocalTime, and Network.Shared, Internal and Publish.
+const NodePathsVersion = 15
+
 // AttrRuntime names the OCI runtime with which a node runs containers, or is absent. Like AttrNetwork, it is hidden from models.
 const AttrRuntime = "isonomia_runtime"
 
@@ -45,4 +49,8 @@ type Container struct {
 	NoNewPrivileges  bool   `cbor:"14,keyasint,omitempty" json:"no_new_privileges,omitempty"`
 	// ExtraHosts lists entries of its /etc/hosts: "10.0.0.7 legacy". The address may be HostGateway.
 	ExtraHosts string `cbor:"20,keyasint,omitempty" json:"extra_hosts,omitempty"`
+	// NodeOwners lists the paths of Launch.Mounts in which its user ids are the machine's own. Since Version 15.
+	NodeOwners string `cbor:"23,keyasint,omitempty" json:"node_owners,omitempty"`
+	// LocalTime gives it the time zone of its node. Since Version 15.
+	LocalTime bool `cbor:"24,keyasint,omitempty" json:"local_time,omitempty"`
 }

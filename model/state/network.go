@@ -18,6 +18,12 @@ type Network struct {
 	Aliases []string `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	// Networks are those of a container, sorted; none = DefaultNetwork.
 	Networks []string `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	// Shared are its networks that containers of other systems can join, sorted.
+	Shared []string `cbor:"5,keyasint,omitempty" json:",omitempty"`
+	// Internal keeps a container from connecting to anything but services.
+	Internal bool `cbor:"6,keyasint,omitempty" json:",omitempty"`
+	// Publish has the ports of a container that name their protocols and addresses.
+	Publish map[string]Publication `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
 // Closes reports whether a port admits only the system's own services, the allowed systems and the ingress.
@@ -50,6 +56,29 @@ func (r InstanceSpec) Networks() []string {
 		return []string{DefaultNetwork}
 	}
 	return r.Network.Networks
+}
+
+// SharedNetworks returns Network.Shared.
+func (r InstanceSpec) SharedNetworks() []string { return cmp.Or(r.Network, &Network{}).Shared }
+
+// ClusterNetworks returns all networks of a container by their names in the cluster. Its system's own are called SYSTEM_NAME
+// there, as under Docker. Only a shared network leads to another system, since no system has an underscore in its name.
+func (r InstanceSpec) ClusterNetworks() (names []string) {
+	if !r.Spec.Launch.Container.Enabled {
+		return nil
+	}
+	for _, own := range r.Networks() {
+		names = append(names, r.System+"_"+own)
+	}
+	return append(names, r.SharedNetworks()...)
+}
+
+// IsInternal returns Network.Internal.
+func (r InstanceSpec) IsInternal() bool { return r.Network != nil && r.Network.Internal }
+
+// Publication returns where a port answers other machines.
+func (r InstanceSpec) Publication(port string) Publication {
+	return cmp.Or(r.Network, &Network{}).Publish[port]
 }
 
 // HasName reports whether the service has a virtual address: it has a network port, or is a container.
