@@ -33,6 +33,7 @@ type agentFlags struct {
 	stopServices, printUnit, rejoin     bool
 	allowRoot                           bool
 	allowCapabilities, allowPaths       []string
+	allowOwners                         []string
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
 	https, httpsCert, httpsKey          string
@@ -82,6 +83,8 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.allowRoot, "allow-root", false, "let services run as root on this node, if their model says so")
 	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "let services have the capability `NAME`, such as NET_RAW, if their model says so (repeatable)")
 	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
+	flags.StringSliceVar(&f.allowOwners, "allow-owners", nil, "let containers mount paths below `DIR` with this machine's user ids, also root's (repeatable)")
+	_ = cmd.MarkFlagDirname("allow-owners")
 	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on `[HOST]:PORT`, TCP, to holders of API tokens (default: off)")
 	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "a further host `NAME` or IP address under which clients reach --https (repeatable)")
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and its chain, reloaded when it changes (default: the cluster signs one)")
@@ -283,6 +286,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	cfg.BackWithin, cfg.Allowed.Root = f.backWithin, cfg.Allowed.Root || f.allowRoot
 	cfg.Allowed.Capabilities = append(cfg.Allowed.Capabilities, f.allowCapabilities...)
 	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
+	cfg.Allowed.Owners = append(cfg.Allowed.Owners, f.allowOwners...)
 	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
 	if err := cfg.HTTPS.Check(); err != nil {
 		return cfg, usagef("see isonomia agent --help", "%v", err)

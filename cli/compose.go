@@ -26,6 +26,9 @@ type composition struct {
 	flags   compose.Options
 	project *compose.Project
 	model   *compose.Model
+
+	retranslate bool
+	choose      func(context.Context) error // sets the project's translation; nil without a cluster
 }
 
 func (c *console) composeFlags(cmd *cobra.Command) {
@@ -37,6 +40,10 @@ func (c *console) composeFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("env-file")
 	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
 	cmd.Long += "\n\nDIR may also be a Compose file, or a directory that has one and no model."
+}
+
+func (c *console) retranslateFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&c.compose.retranslate, "retranslate", false, "give effect to the keys of a Compose file that had none when an earlier release deployed it")
 }
 
 // options returns what to load for a command's argument, and whether that is a Compose project.
@@ -73,6 +80,11 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 		return nil, usagef("set its variables in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file")
 	}
 	c.compose.project = compose.Load(ctx, opts)
+	if c.compose.choose != nil {
+		if err := c.compose.choose(ctx); err != nil {
+			return nil, err
+		}
+	}
 	warnings, err := c.translate(nil)
 	if err != nil {
 		return nil, err
@@ -110,6 +122,27 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 	}
 	c.compose.model = m
 	return warnings, nil
+}
+
+// chooseTranslation keeps a deployed project's ports, networks and files as they are, until a person asks for the change.
+func (op *operation) chooseTranslation(ctx context.Context) error {
+	project, system := op.compose.project, op.req.System
+	m := project.Translate(nil)
+	if m.Config == nil { // the mistakes come first
+		return nil
+	}
+	if op.givenSystem != nil && !op.givenSystem() {
+		system = m.Config.System
+	}
+	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
+	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+		return err
+	}
+	if has.Translation == "" && op.compose.retranslate {
+		return &api.Error{Code: api.CodeConflict, Message: "not all nodes support --retranslate yet", Hint: "Upgrade them: isonomia members shows their versions."}
+	}
+	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
+	return nil
 }
 
 // uploadCompose builds and sends the images. Then it translates again, since only they say which services have data.

@@ -77,6 +77,7 @@ func newDevCommand(c *console) *cobra.Command {
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
 	c.composeFlags(cmd)
+	c.retranslateFlag(cmd)
 	insecureFlag(cmd, &d.insecure)
 	abandonFlag(cmd, &d.abandon)
 	_ = cmd.MarkFlagDirname("data")

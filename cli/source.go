@@ -22,6 +22,7 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
 	op.composeFlags(cmd)
+	op.retranslateFlag(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 }
@@ -42,6 +43,7 @@ func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 // readModel reads and checks the model in dir, sends its packages to the node and completes the request with both.
 func (op *operation) readModel(ctx context.Context, dir string) error {
 	debug.SetGCPercent(400) // a command ends before its memory matters
+	op.compose.choose = op.chooseTranslation
 	m, err := op.loadModel(ctx, dir, client.LoadOptions{Values: op.given, Inventories: op.inventories})
 	if err != nil {
 		return err

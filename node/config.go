@@ -73,6 +73,7 @@ type configFile struct {
 	AllowRoot         bool              `hcl:"allow_root,optional"`
 	AllowCapabilities []string          `hcl:"allow_capabilities,optional"`
 	AllowPaths        []string          `hcl:"allow_paths,optional"`
+	AllowOwners       []string          `hcl:"allow_owners,optional"`
 	LogFormat         string            `hcl:"log_format,optional"`
 	ServiceLogRate    int               `hcl:"service_log_rate,optional"`
 	ServiceLogBurst   int               `hcl:"service_log_burst,optional"`
@@ -105,7 +106,7 @@ func LoadConfig(path string) (Config, error) {
 		HTTPS:      server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
 		Ingress:    IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort},
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
-		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
+		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths, Owners: f.AllowOwners}}
 	if f.TokenFile != "" {
 		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {

@@ -28,10 +28,11 @@ type address struct {
 	door  *door
 	slots chan struct{} // one for each connection that has no instance yet
 	sides []*door       // see arrange
-	udp   *datagrams    // nil: another process has the UDP port
 
 	mu             sync.Mutex // guards what follows
 	spec           Spec
+	udp            map[netip.Addr]*datagrams
+	machine        []netip.Addr // its addresses, if the port has a publication
 	closed         bool
 	leading        []route // the targets that get new connections
 	led            []route // those that the kernel or the relay is set up for
@@ -59,7 +60,7 @@ type route struct {
 }
 
 func (r route) same(o route) bool {
-	return r.socket.cookie == o.socket.cookie && r.twin.cookie == o.twin.cookie
+	return r.socket.cookie == o.socket.cookie && r.twin.cookie == o.twin.cookie && r.Publish == o.Publish
 }
 
 // joins reports whether a target would get connections beside those that were chosen before it.
@@ -74,12 +75,12 @@ type held struct {
 }
 
 func newAddress(t *Table, d *door, s Spec) *address {
-	a := &address{t: t, door: d, spec: s, called: time.Now(), slots: make(chan struct{}, maxHeld)}
+	a := &address{t: t, door: d, spec: s, udp: map[netip.Addr]*datagrams{}, called: time.Now(), slots: make(chan struct{}, maxHeld)}
 	a.again = time.AfterFunc(time.Hour, a.lookAgain)
 	a.again.Stop()
 	if d.path == "" {
 		t.tried.Do(func() { t.sockets.try(d.at) })
-		a.udp = openDatagrams(a)
+		a.openDatagrams(d.at.Addr())
 	}
 	t.traffic.watch(d.at.Port())
 	t.work.Go(func() { d.accept(a) })
@@ -91,6 +92,7 @@ func (a *address) set(s Spec) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.spec = s
+	a.arrangeDatagrams()
 	a.look(firstLook)
 }
 
@@ -107,9 +109,7 @@ func (a *address) status() Status {
 	} else if to, ok := a.findReceiver(); ok {
 		s.Leading, s.Way, s.Why = to.ID, Relay, "the program has a UDP socket only"
 	}
-	if a.udp != nil {
-		s.Flows = a.udp.count()
-	}
+	s.Flows = a.flows()
 	return s
 }
 
@@ -129,8 +129,8 @@ func (a *address) close() {
 	a.t.kernel.forget(a.door.at.Port())
 	a.t.traffic.forget(a.door.at.Port())
 	a.door.close()
-	if a.udp != nil {
-		a.udp.close()
+	for _, d := range a.udp { // a closed address changes them no more
+		d.close()
 	}
 }
 
@@ -169,6 +169,7 @@ func (a *address) look(pause time.Duration) {
 	if a.closed {
 		return
 	}
+	a.refuseAll(func(c held) bool { return !a.admits(visitOf(c)) })
 	unsettled := a.find()
 	if len(a.leading) == 0 && len(a.held)+a.asking > 0 {
 		a.wakeOne()
@@ -182,13 +183,7 @@ func (a *address) look(pause time.Duration) {
 		a.held = nil
 	}
 	now := time.Now()
-	a.held = slices.DeleteFunc(a.held, func(c held) bool {
-		late := now.After(c.until)
-		if late {
-			a.refuse(c)
-		}
-		return late
-	})
+	a.refuseAll(func(c held) bool { return now.After(c.until) })
 	a.tellWaiting()
 	switch {
 	case len(a.held) > 0:
@@ -346,4 +341,15 @@ func (a *address) refuse(c held) {
 	splice.Reset(c.stream)
 	<-a.slots
 	<-a.t.slots
+}
+
+// refuseAll refuses some of the held connections. Called with mu held.
+func (a *address) refuseAll(unwanted func(held) bool) {
+	a.held = slices.DeleteFunc(a.held, func(c held) bool {
+		refused := unwanted(c)
+		if refused {
+			a.refuse(c)
+		}
+		return refused
+	})
 }

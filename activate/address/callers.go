@@ -31,10 +31,8 @@ func (a *address) usage() (Usage, error) {
 	began := time.Now()
 	a.mu.Lock()
 	u, empty := Usage{Open: len(a.slots) + a.relayed + a.carried, Quiet: time.Since(a.called)}, a.empty
+	u.Open += a.flows()
 	a.mu.Unlock()
-	if a.udp != nil {
-		u.Open += a.udp.count()
-	}
 	number := a.door.at.Port()
 	ago, known := a.t.kernel.called(number)
 	if known {

@@ -11,13 +11,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // datagrams relays the UDP traffic of an address. The kernel could deliver it to the instance's socket, but replies
 // would come from the instance port, and clients would drop them.
 type datagrams struct {
-	a *address
-	l *net.UDPConn
+	a  *address
+	l  *net.UDPConn
+	at state.Endpoint
 
 	mu    sync.Mutex // guards flows
 	flows map[netip.AddrPort]*flow
@@ -49,15 +52,20 @@ const (
 // buffers are taken when there is something to read: an idle address has none.
 var buffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
 
-// openDatagrams returns nil if another process has the UDP port: most services do not need it.
-func openDatagrams(a *address) *datagrams {
-	l, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(a.door.at))
-	if err != nil {
-		return nil
+// openDatagrams does nothing if another process has the UDP port: most services do not need it.
+func (a *address) openDatagrams(host netip.Addr) {
+	if l, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(host, a.door.at.Port()))); err == nil {
+		a.udp[host] = &datagrams{a: a, l: l, at: state.Endpoint{Address: host, UDP: true}}
+		a.t.work.Go(a.udp[host].listen)
 	}
-	d := &datagrams{a: a, l: l}
-	a.t.work.Go(d.listen)
-	return d
+}
+
+// flows is called with mu held.
+func (a *address) flows() (n int) {
+	for _, d := range a.udp {
+		n += d.count()
+	}
+	return n
 }
 
 func (d *datagrams) close() {
@@ -159,7 +167,7 @@ func (f *flow) send(b []byte) {
 
 // attend finds an instance for a flow, and relays its replies until the flow ends.
 func (d *datagrams) attend(ctx context.Context, f *flow) {
-	to := d.connect(ctx, f.client.Addr())
+	to := d.connect(ctx, visit{from: f.client.Addr(), at: d.at})
 	if to == nil {
 		return
 	}
@@ -207,13 +215,13 @@ func (f *flow) end(answered bool) time.Time {
 }
 
 // connect waits for a target that has a UDP socket. It returns nil after a timeout, or if the service uses no UDP.
-func (d *datagrams) connect(ctx context.Context, client netip.Addr) *net.UDPConn {
+func (d *datagrams) connect(ctx context.Context, client visit) *net.UDPConn {
 	began := time.Now()
 	asks := false
 	for pause := firstLook; ; pause = min(2*pause, datagramLook) {
-		target, hold := d.a.datagramTarget()
+		target, hold := d.a.datagramTarget(client)
 		if target.ID != "" {
-			c, err := d.a.dialUDP(ctx, client, target)
+			c, err := d.a.dialUDP(ctx, client.source(), target)
 			if err == nil {
 				return c
 			}
@@ -244,9 +252,12 @@ func (a *address) ask(more int) {
 }
 
 // datagramTarget returns a target that is alive and has a UDP socket, or else how long to wait for one.
-func (a *address) datagramTarget() (to Target, hold time.Duration) {
+func (a *address) datagramTarget(client visit) (to Target, hold time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if !a.admits(client) {
+		return Target{}, 0
+	}
 	a.called = time.Now()
 	a.flowTurn++
 	to, ok := a.findReceiver()

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // door is a listener of the keeper: on an address itself, or on the same port of another local IP address.
@@ -126,7 +127,8 @@ func (t *Table) arrange(a *address, to route) (at []netip.AddrPort) {
 		for _, host := range localAddresses() {
 			reached, ok := t.sockets.listener(netip.AddrPortFrom(host, uint16(to.Port)))
 			ok = to.contained || ok && (reached.cookie == to.socket.cookie || reached.cookie == to.twin.cookie)
-			if ok && host != a.door.at.Addr() && !t.sides.given[host] {
+			published := a.admits(visit{at: state.Endpoint{Address: host}})
+			if ok && published && host != a.door.at.Addr() && !t.sides.given[host] {
 				wanted[netip.AddrPortFrom(host, a.door.at.Port())] = true
 			}
 		}

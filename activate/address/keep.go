@@ -51,8 +51,8 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 		a.mu.Lock()
 		frozen = append(frozen, a)
 		flows := 0
-		if a.udp != nil && !slices.ContainsFunc(a.spec.Targets, func(to Target) bool { return t.container(to.ID) != nil }) {
-			flows = a.udp.count()
+		if !slices.ContainsFunc(a.spec.Targets, func(to Target) bool { return t.container(to.ID) != nil }) {
+			flows = a.flows()
 		}
 		if n := len(a.slots) + a.relayed + flows; n > 0 {
 			busy = fmt.Sprintf("address %s holds or relays %d connections", a.spec.name(), n)

@@ -62,7 +62,7 @@ func (a *address) dial(ctx context.Context, c held, in *container, port int) (ne
 	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
 		if in != nil {
-			return in.Dial(ctx, false, c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), in.inside[port])
+			return in.Dial(ctx, false, visitOf(c).source(), in.inside[port])
 		}
 		dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
 		return dialer.DialContext(ctx, "tcp", a.behind(port).String())

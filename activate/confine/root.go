@@ -42,6 +42,8 @@ type Bind struct {
 	Volume bool `json:"volume,omitempty"`
 	// Shared marks a Volume that several services mount. It has that form also for a program that is no container.
 	Shared bool `json:"shared,omitempty"`
+	// NodeOwners shows a container the ids on disk as its own, as far as the file system can.
+	NodeOwners bool `json:"node_owners,omitempty"`
 	// IDs, unless nil, is the user namespace that maps the owners for such a program.
 	IDs *os.File `json:"-"`
 }

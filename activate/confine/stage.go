@@ -60,9 +60,12 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 		add(Bind{From: kept, At: kept}, o.Kept)
 	}
 	for _, b := range r.Binds {
-		if b.Volume {
+		switch {
+		case b.Volume:
 			add(b, o.Volumes)
-		} else {
+		case b.NodeOwners:
+			add(b, o.Layers)
+		default:
 			add(b, nil)
 		}
 	}
@@ -97,12 +100,25 @@ func (b Bind) stage(at string, ids *os.File) error {
 		return fmt.Errorf("mount %s: it is a symbolic link", b.From)
 	}
 	if ids != nil {
-		if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ids.Fd())}); err != nil {
+		if err := b.mapOwners(fd, ids); err != nil {
 			return fmt.Errorf("mount %s (its file system must support idmapped mounts): %w", b.From, err)
 		}
 	}
 	if err := cmp.Or(piece{fd: fd, at: at}.makePlace(), unix.MoveMount(fd, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH)); err != nil {
 		return &fs.PathError{Op: "mount", Path: b.From, Err: err}
+	}
+	return nil
+}
+
+// mapOwners makes a detached mount idmapped. A path of the node may be on NFS, or have /proc below it. What the kernel
+// cannot map stays as it is, which gives the container fewer rights.
+func (b Bind) mapOwners(mount int, ids *os.File) error {
+	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ids.Fd())}
+	for _, depth := range []uint{unix.AT_RECURSIVE, 0} {
+		err := unix.MountSetattr(mount, "", unix.AT_EMPTY_PATH|depth, &attr)
+		if unsupported := err == unix.EINVAL || err == unix.EPERM; !unsupported || !b.NodeOwners {
+			return err
+		}
 	}
 	return nil
 }

@@ -173,7 +173,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	}
 	r.Binds = bindsOf(in, c)
 	for _, m := range rights.Mounts(in.Spec.Launch) {
-		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true})
+		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true, NodeOwners: slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From)})
 	}
 	return r
 }
@@ -227,7 +227,11 @@ func furnish(in activate.Instance, user *keeper.User) error {
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.
 func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *keeper.User) map[string]string {
 	out := map[string]string{"hosts": "127.0.0.1 localhost\n"}
-	for _, name := range []string{"resolv.conf", "hosts"} {
+	copied := []string{"resolv.conf", "hosts"}
+	if in.Spec.Launch.Container.LocalTime {
+		copied = append(copied, "localtime", "timezone")
+	}
+	for _, name := range copied {
 		if text, err := os.ReadFile(filepath.Join("/etc", name)); err == nil {
 			out[name] = string(text)
 		}

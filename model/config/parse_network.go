@@ -125,18 +125,67 @@ func (p *parser) checkAliases() {
 
 func (p *parser) joinNetworks(d *serviceDecl) {
 	for _, name := range d.networks {
-		switch {
-		case !d.isContainer:
+		if !d.isContainer {
 			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "networks is only for containers")
 			return
-		case len(name.text) > maxHostName || !isDottedName(name.text):
-			p.rep.fail(name.at, "Use letters, digits, dots, hyphens and underscores.", "%.80q cannot be the name of a network", name.text)
 		}
-		n := d.network()
-		if at, known := slices.BinarySearch(n.Networks, name.text); !known {
-			n.Networks = slices.Insert(n.Networks, at, name.text)
-		}
+		p.addNetwork(&d.network().Networks, name)
 	}
+}
+
+func (p *parser) addNetwork(sorted *[]string, name located) {
+	if len(name.text) > maxHostName || !isDottedName(name.text) {
+		p.rep.fail(name.at, "Use letters, digits, dots, hyphens and underscores.", "%.80q cannot be the name of a network", name.text)
+	}
+	if at, known := slices.BinarySearch(*sorted, name.text); !known {
+		*sorted = slices.Insert(*sorted, at, name.text)
+	}
+}
+
+// ofGateway returns an attribute that only the gateway of a container can carry out.
+func (p *parser) ofGateway(d *serviceDecl, a *attribute) *attribute {
+	if a != nil && !d.isContainer {
+		p.rep.fail(a.nameAt, `Add isolation = "container" to the service.`, "%s is only for containers", a.name)
+	}
+	return p.nodePathsAttribute(a)
+}
+
+// reach reads what a container reaches beyond its system.
+func (p *parser) reach(d *serviceDecl, c content) {
+	for _, name := range p.networkNames(p.ofGateway(d, c.has("shared_networks"))) {
+		p.addNetwork(&d.network().Shared, name)
+	}
+	if p.read.boolOf(p.ofGateway(d, c.has("internal")), false) {
+		d.network().Internal = true
+	}
+}
+
+// publication reads the protocols and addresses of a port.
+func (p *parser) publication(d *serviceDecl, port *Port, a *attribute) {
+	if p.ofGateway(d, a) == nil {
+		return
+	}
+	var items []string
+	for _, x := range p.networkNames(a) {
+		switch e, ok := state.ParseEndpoint(x.text); {
+		case !ok:
+			p.rep.fail(x.at, `Write "tcp", "udp", or one with an address of the node: "192.0.2.1/udp".`, "a port cannot be published at %.80q", x.text)
+		case port.Expose == ExposeCluster && !e.Address.IsLoopback():
+			p.rep.fail(x.at, `Write expose = "public", or remove publish.`, "port %q is closed", port.Name)
+		}
+		items = append(items, x.text)
+	}
+	switch {
+	case len(items) == 0:
+		p.rep.fail(a.nameAt, `To close the port, write expose = "cluster" instead.`, "publish names no protocol")
+	case port.Assign == state.PortShared:
+		p.rep.fail(a.nameAt, "Remove publish, or assign a number.", "port %q is shared, so all nodes answer for it", port.Name)
+	}
+	n := d.network()
+	if slices.Sort(items); n.Publish == nil {
+		n.Publish = map[string]state.Publication{}
+	}
+	n.Publish[port.Name] = state.Publication(strings.Join(slices.Compact(items), " "))
 }
 
 // extraHost turns NAME=ADDRESS into a line of a hosts file. Docker also takes a colon, and brackets.

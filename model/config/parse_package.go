@@ -79,9 +79,12 @@ func (p *parser) unpack(d *serviceDecl, a *attribute) {
 	if p.read.boolOf(p.networkAttribute(a), true) {
 		return
 	}
+	if d.Type == types.Volume {
+		p.nodePathsAttribute(a)
+	}
 	for i, pkg := range d.Packages {
-		if d.Packages[i].OneFile = true; d.Type != types.Package || pkg.Remote() || pkg.InNixStore() {
-			p.rep.fail(a.nameAt, "Remove it.", `unpack is only for a service of type "package" whose file lies beside the model`)
+		if d.Packages[i].OneFile = true; d.Type != types.Package && d.Type != types.Volume || pkg.Remote() || pkg.InNixStore() {
+			p.rep.fail(a.nameAt, "Remove it.", `unpack is only for a service of type "package" or "volume" whose file lies beside the model`)
 		}
 	}
 }

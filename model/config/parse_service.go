@@ -89,6 +89,7 @@ func (p *parser) service(b block) {
 	}
 	d.ids = p.read.stringsOf(c.has("ids"), nil)
 	d.aliases, d.networks = p.networkNames(c.has("aliases")), p.networkNames(c.has("networks"))
+	p.reach(d, c)
 	p.links(d, c)
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
@@ -366,6 +367,7 @@ func (p *parser) port(d *serviceDecl, b block) {
 	p.read.protocol(port, c.has("protocol"))
 	p.read.metrics(port, c.has("metrics"))
 	p.exposure(d, port, c)
+	p.publication(d, port, c.has("publish"))
 }
 
 const maxMetricsPath = 1024
@@ -507,6 +509,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	}
 	p.read.rights(d, c)
 	p.read.containerRun(d, c)
+	p.nodePaths(d, c)
 	p.read.supervision(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")

@@ -34,6 +34,8 @@ type Model struct {
 	Expose string
 	// NetworkAttribute is the first expose, allow or aliases in the model; zero if there is none.
 	NetworkAttribute Named
+	// NodePathsAttribute is the first attribute that needs state.NodePathsVersion; zero if there is none.
+	NodePathsAttribute Named
 
 	redactor *strings.Replacer // nil without sensitive variables
 }
@@ -158,6 +160,9 @@ type Run struct {
 	StartWait time.Duration  // start deadline, default 30 s
 	Launch    state.Launch
 	Range     hcl.Range
+
+	SharedPaths []string // directories that are the same on all nodes
+	PathOwners  string   // OwnersOfNode, OwnersOfService, or "" if the plan chooses
 }
 
 // Named is a name with its place.

@@ -58,6 +58,7 @@ type Manifest struct {
 	Moved      map[string]string
 	Placements []Placement // of the services to explain
 	Ingresses  []state.Ingress
+	Paths      []PathUse
 }
 
 // upgradeHint is the hint for a model that uses a feature which some members do not support yet.
@@ -86,6 +87,9 @@ type composer struct {
 	explained []Placement
 	named     map[string]*config.Service
 	bound     map[string]*group // by service: what must be on one node
+	holds     map[string]hold   // by service; nil if paths of nodes play no part
+	pathUsers []pathUser
+	paths     []PathUse
 	numbers   *allotter
 	reserved  map[string]state.Reservation
 	instances map[string]map[state.Slot]*state.InstanceSpec // by service
@@ -354,6 +358,8 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 			r.Requires = append(r.Requires, program.String())
 		}
 	}
+	c.resolvePaths(s, &r)
+	c.checkPublished(s, node)
 	r.Guest, r.Network = s.Container, s.Network
 	r.Replicates, r.Carrier = s.Replicates(), c.in.carrier(s)
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
@@ -690,7 +696,7 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 }
 
 func (c *composer) manifest() Manifest {
-	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained}
+	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))

@@ -28,6 +28,7 @@ type localUse struct {
 	alias, output   string
 	closed          bool // it reads no local output, but the address of a closed port: see closedUses
 	reads           bool // it mounts a volume, and cannot change it
+	path            bool // both mount one path of the node
 	at              hcl.Range
 }
 
@@ -35,7 +36,7 @@ func (u localUse) String() string {
 	if u.closed {
 		return "a closed port"
 	}
-	if u.target.Type == types.Volume {
+	if u.target.Type == types.Volume || u.path {
 		return "the data"
 	}
 	if u.output == "" {
@@ -90,19 +91,10 @@ func (c *composer) bind() {
 	}
 	for _, s := range c.services {
 		for _, u := range localUses(c.named, s) {
-			a, b := c.groupOf(u.service), c.groupOf(u.target)
-			if len(a.members) < len(b.members) { // the smaller one moves
-				a, b = b, a
-			}
-			if a != b {
-				a.members, a.uses = append(a.members, b.members...), append(a.uses, b.uses...)
-				for _, m := range b.members {
-					c.bound[m.Name] = a
-				}
-			}
-			a.uses = append(a.uses, u)
+			c.join(u)
 		}
 	}
+	c.holdByPaths()
 	if len(c.bound) == 0 {
 		return
 	}
@@ -120,6 +112,21 @@ func (c *composer) bind() {
 		slices.SortFunc(g.members, func(a, b *config.Service) int { return order[a.Name] - order[b.Name] })
 		g.single = !slices.ContainsFunc(g.members, func(s *config.Service) bool { return s.All || s.Instances != 1 })
 	}
+}
+
+// join puts the two services of a use into one group.
+func (c *composer) join(u localUse) {
+	a, b := c.groupOf(u.service), c.groupOf(u.target)
+	if len(a.members) < len(b.members) { // the smaller one moves
+		a, b = b, a
+	}
+	if a != b {
+		a.members, a.uses = append(a.members, b.members...), append(a.uses, b.uses...)
+		for _, m := range b.members {
+			c.bound[m.Name] = a
+		}
+	}
+	a.uses = append(a.uses, u)
 }
 
 func (c *composer) groupOf(s *config.Service) *group {

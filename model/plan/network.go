@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"net/netip"
@@ -14,6 +15,10 @@ import (
 
 // checkNetworkVersion refuses a model that an older member could not compose again as the leader.
 func (c *composer) checkNetworkVersion() {
+	if a := c.in.Model.NodePathsAttribute; a.Name != "" && c.in.State.Version < state.NodePathsVersion {
+		c.fail(a.Range, fmt.Sprintf("the model has %s, which not all nodes support yet", a.Name), upgradeHint)
+		return
+	}
 	if a := c.in.Model.NetworkAttribute; a.Name != "" && !c.in.Adapt && c.in.State.Version < state.NetworkVersion {
 		c.fail(a.Range, fmt.Sprintf("the model has %s, which not all nodes support yet", a.Name), upgradeHint)
 	}
@@ -143,6 +148,9 @@ func (p *Plan) rewire(old, r state.InstanceSpec) {
 
 func networkChanges(old, r state.InstanceSpec) (reasons []string) {
 	for _, port := range state.SortedKeys(r.Spec.Ports) {
+		if now := r.Publication(port); old.Spec.Ports[port] != 0 && now != old.Publication(port) {
+			reasons = append(reasons, fmt.Sprintf("port %s is published for %s", port, strings.ReplaceAll(cmp.Or(string(now), "tcp udp"), " ", ", ")))
+		}
 		switch systems := r.Admitted(port); {
 		case old.Spec.Ports[port] == 0 || slices.Equal(old.Admitted(port), systems):
 		case systems == nil:
@@ -154,7 +162,10 @@ func networkChanges(old, r state.InstanceSpec) (reasons []string) {
 	if !slices.Equal(old.Aliases(), r.Aliases()) {
 		reasons = append(reasons, "its aliases changed")
 	}
-	if !slices.Equal(old.Networks(), r.Networks()) {
+	if old.IsInternal() != r.IsInternal() {
+		reasons = append(reasons, fmt.Sprintf("internal changed to %v", r.IsInternal()))
+	}
+	if !slices.Equal(old.Networks(), r.Networks()) || !slices.Equal(old.SharedNetworks(), r.SharedNetworks()) {
 		reasons = append(reasons, "its networks changed")
 	}
 	return reasons

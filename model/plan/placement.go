@@ -240,7 +240,7 @@ func (l *layout) waits(u unit, id string, allowed []string) bool {
 	}
 	for _, s := range u.services {
 		if (u.group != nil || !s.All) && l.waitsFor(s, id, allowed) {
-			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), l.in.whyWait(s, id))
+			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), cmp.Or(l.heldAway(s, ""), l.in.whyWait(s, id)))
 			return true
 		}
 		if n := l.in.State.Nodes.At(id); l.in.Adapt && n.TakesNothingNew() != "" && n.Takes() && len(allowed) == 0 {
@@ -530,11 +530,12 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		return "it may not hold the data of a pinned server"
 	}
 	if asked, some := asks(s); some {
+		asked.Owners = c.nodeOwners(s, id)
 		if why := c.in.deniedRights(s, asked, id); why != "" {
 			return "it " + why
 		}
 	}
-	if why := cmp.Or(lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
+	if why := cmp.Or(c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -645,6 +646,9 @@ func (c *composer) askedOf(s *config.Service) string {
 	}
 	if s.Replicates() {
 		b.WriteString(" server " + s.Name)
+	}
+	if len(nodeMounts(s))+len(publishedAddresses(s)) > 0 {
+		b.WriteString(" paths and addresses of " + s.Name)
 	}
 	present := c.sick
 	if asked, some := asks(s); some {

@@ -74,6 +74,8 @@ type Plan struct {
 	Ingresses      []state.Ingress
 	IngressChanges []state.IngressChange
 	Reloads        []state.Reload
+	// Paths are for their nodes to check: see JudgePath.
+	Paths []PathUse
 }
 
 // Empty reports whether the plan changes nothing.
@@ -97,7 +99,7 @@ func (all specs) services() map[string]bool {
 
 // Diff returns the plan from the newest generation of a system to a manifest.
 func Diff(s *state.State, system string, m Manifest) Plan {
-	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Placements: m.Placements}
+	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Placements: m.Placements, Paths: m.Paths}
 	now, wanted := make(specs, len(m.Instances)), make(specs, len(m.Instances))
 	for i := range m.Instances {
 		wanted[m.Instances[i].Key] = &m.Instances[i]
@@ -132,7 +134,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	}
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s), p.tellNeighbours(s))
 	return p
 }
 
@@ -373,6 +375,10 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	}
 	if !sameJSON(x.Health, y.Health) {
 		add("its health check changed")
+	}
+	if x.Launch.Mounts == y.Launch.Mounts && x.Launch.Container.NodeOwners != y.Launch.Container.NodeOwners {
+		add("its user ids in the paths of the node changed")
+		x.Launch.Container.NodeOwners = y.Launch.Container.NodeOwners
 	}
 	if x.Launch.Binds != y.Launch.Binds {
 		add("its volumes or mounts changed")

@@ -67,6 +67,9 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
 		return cmd, 0, "it has no lease there, so it may still be running"
 	}
+	if path := pathHolder(s, system, service, holder); path != "" {
+		return cmd, 0, "it is used together with " + path + ", which only its node has"
+	}
 	snap, ok := takeOverFrom(s, key, c, holder)
 	switch age := now.Sub(snap.At); {
 	case !ok && slices.ContainsFunc(s.ComponentSnapshots(key), func(x state.Snapshot) bool { return x.Bad() && state.HeldByOther(s, x, holder) }):

@@ -51,18 +51,27 @@ func Mounts(l state.Launch) (all []Mount) {
 	return all
 }
 
+// NodeOwners returns the mounted paths in which a container has the machine's user ids.
+func NodeOwners(l state.Launch) []string {
+	return strings.FieldsFunc(l.Container.NodeOwners, func(r rune) bool { return r == '\n' })
+}
+
+// Within reports whether the mounted path is one of dirs, or in one.
+func (m Mount) Within(dirs ...string) bool { return below(m.From, dirs) }
+
 // Asked is what a service asks of its node. The zero value is what every service gets.
 type Asked struct {
 	Root         bool // a program that the model chooses runs as root
 	Capabilities []string
 	Mounts       []Mount
-	Link         string // where the agent makes a link to the service's files
+	Link         string   // where the agent makes a link to the service's files
+	Owners       []string // paths in which a container acts with the machine's user ids, root's among them
 }
 
 // Of returns what an instance asks for.
 func Of(s state.Spec) Asked {
 	const root = "root"
-	a := Asked{Root: s.User == root, Capabilities: strings.Fields(s.Launch.Capabilities), Mounts: Mounts(s.Launch)}
+	a := Asked{Root: s.User == root, Capabilities: strings.Fields(s.Launch.Capabilities), Mounts: Mounts(s.Launch), Owners: NodeOwners(s.Launch)}
 	switch s.Type {
 	case types.SystemdUnit, types.Dysnomia: // settings become a module's environment, so the model controls even an installed one
 		a.Root = true
@@ -90,6 +99,9 @@ func (a Asked) Gains() string {
 		if m.ReadOnly {
 			verb = "may read "
 		}
+		if slices.Contains(a.Owners, m.From) {
+			m.From += " with the machine's user ids"
+		}
 		parts = append(parts, verb+m.From)
 	}
 	return strings.Join(parts, " and ")
@@ -100,6 +112,7 @@ type Allowed struct {
 	Root         bool     // implies all other rights
 	Capabilities []string // as Capability reads them
 	Paths        []string // absolute directories, with all below them
+	Owners       []string // the same, for mounts only, where containers may also have the machine's user ids
 }
 
 // LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
@@ -117,8 +130,16 @@ func (l Allowed) Check() error {
 			return fmt.Errorf("--allow-path: %q must begin with a slash, and have no comma", p)
 		}
 	}
+	for _, p := range l.Owners {
+		if !path.IsAbs(p) || strings.Contains(p, ",") {
+			return fmt.Errorf("--allow-owners: %q must begin with a slash, and have no comma", p)
+		}
+	}
 	return nil
 }
+
+// ownersPrefix marks Allowed.Owners in the attribute.
+const ownersPrefix = "owners:"
 
 // Announce writes what is allowed into the attributes of a node.
 func (l Allowed) Announce(attributes map[string]string) {
@@ -126,7 +147,11 @@ func (l Allowed) Announce(attributes map[string]string) {
 	if l.Root {
 		attributes[state.AttrRoot] = "yes"
 	}
-	attributes[state.AttrAllows] = cmp.Or(strings.Join(slices.Concat(l.Capabilities, l.Paths), ","), state.None)
+	items := slices.Concat(l.Capabilities, l.Paths)
+	for _, dir := range l.Owners {
+		items = append(items, ownersPrefix+dir)
+	}
+	attributes[state.AttrAllows] = cmp.Or(strings.Join(items, ","), state.None)
 }
 
 // Announced returns what the attributes of a node allow. Releases that announce nothing allow everything.
@@ -135,6 +160,8 @@ func Announced(attributes map[string]string) Allowed {
 	for item := range strings.SplitSeq(attributes[state.AttrAllows], ",") {
 		if path.IsAbs(item) {
 			l.Paths = append(l.Paths, item)
+		} else if dir, ok := strings.CutPrefix(item, ownersPrefix); ok {
+			l.Owners = append(l.Owners, dir)
 		} else if name, ok := Capability(item); ok {
 			l.Capabilities = append(l.Capabilities, name)
 		}
@@ -156,9 +183,14 @@ func (l Allowed) Refusal(a Asked) string {
 			return fmt.Sprintf("gives no service the capability %[1]s (isonomia agent --allow-capability %[1]s)", c)
 		}
 	}
+	for _, dir := range a.Owners {
+		if !below(dir, l.Owners) {
+			return fmt.Sprintf("gives no container the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
+		}
+	}
 	const noPath = "gives no service the path %[1]s (isonomia agent --allow-path %[1]s)"
 	for _, m := range a.Mounts {
-		if !below(m.From, l.Paths) {
+		if !m.Within(l.Paths...) && !m.Within(l.Owners...) {
 			return fmt.Sprintf(noPath, m.From)
 		}
 	}

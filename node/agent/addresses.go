@@ -57,7 +57,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	wanted := map[int]keeper.Address{}
 	ill, well := a.own.conditions()
 	for _, w := range reconcile.Addresses(s, a.node, ports, ill, well, time.Now()) {
-		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(w)}
+		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(s, w)}
 	}
 	for port, relay := range a.relay {
 		if w, ok := wanted[port]; ok {
@@ -239,12 +239,12 @@ func (a *addresses) keeperRenewed() {
 }
 
 // targets returns the starts of an address's instances. a.mu is held.
-func (a *addresses) targets(w reconcile.Address) []keeper.Target {
+func (a *addresses) targets(s *state.State, w reconcile.Address) []keeper.Target {
 	var out []keeper.Target
 	for _, inst := range w.Instances {
 		start, ports := a.own.startOf(inst)
 		if _, away := a.away[inst]; start != "" && ports[w.Name] != 0 && !away {
-			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst)})
+			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst), Publish: s.Instances.At(inst).Publication(w.Name)})
 		}
 	}
 	return out

@@ -32,7 +32,23 @@ type ImageReply struct {
 	Flat     string         `json:"flat,omitempty"`     // the service's present package, if that is an image without layers
 	Deployed *DeployedImage `json:"deployed,omitempty"` // what was last deployed under the reference
 	Layers   []ImageLayer   `json:"layers,omitempty"`   // those of the request that need not be sent
+	// Translation says how a Compose file is to be translated for the system: "current", or "first" if it was deployed so. It is
+	// absent until all nodes support the current one.
+	Translation string `json:"translation,omitempty"`
 }
+
+// Values of ImageReply.Translation.
+const (
+	FirstTranslation   = "first"
+	CurrentTranslation = "current"
+)
+
+// ComposeModelFile has the model that was made of a Compose file. Unless that was by the first translation, it begins with
+// TranslationMark.
+const (
+	ComposeModelFile = "compose.hcl"
+	TranslationMark  = "# translation 2"
+)
 
 // DeployedImage is the package of an image in a kept generation.
 type DeployedImage struct {

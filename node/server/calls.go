@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -39,6 +40,7 @@ var (
 
 // What tells of a node's files, clients or memory.
 var (
+	callPaths            = rpc.Call[[]string, map[string]plan.PathFacts]{Pattern: "POST /paths", From: rpc.Managers, Idempotent: true}
 	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
 	callRemarks          = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
 	callSharesRemote     = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}

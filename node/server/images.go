@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -34,6 +35,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
+	out.Translation = translationOf(s, intents)
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {
@@ -63,6 +65,19 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 		}
 	}
 	return out, nil
+}
+
+// translationOf returns api.ImageReply.Translation for a system with these intents.
+func translationOf(s *state.State, intents []state.Intent) string {
+	if s.Version < state.NodePathsVersion {
+		return ""
+	}
+	if len(intents) > 0 {
+		if text, ok := intents[0].Source.Files[api.ComposeModelFile]; ok && !bytes.HasPrefix(text, []byte(api.TranslationMark)) {
+			return api.FirstTranslation
+		}
+	}
+	return api.CurrentTranslation
 }
 
 // intentsOf returns the intents of a system: the settled one, then the others from the newest on.

@@ -64,6 +64,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Promise.Serve(n.handlePromise),
 		replication.Call.Serve(withCaller(n.cfg.Agent.Replication.Answer)),
 		callWithFiles.Serve(n.deploys.withFiles),
+		callPaths.Serve(answerPaths),
 		callOrphans.Serve(n.deploys.answerOrphans),
 		callRemarks.Serve(n.handleRemarks),
 

@@ -157,7 +157,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		web + "    labels: [a=b]":                                 "compose.yaml:4 warning labels has no effect",
 		web + "    port: [80]":                                    `compose.yaml:4 error "ports"?`,
 		web + "    ports: 80":                                     "compose.yaml:4 error must be",
-		web + "    ports:\n    - 80\n    - 10.0.0.1:81:81":        "compose.yaml:6 error 10.0.0.1",
+		web + "    ports:\n    - 80\n    - 224.0.0.1:81:81":       "compose.yaml:6 error 224.0.0.1",
 		web + "    ports: [1000-1300]":                            "compose.yaml:4 error more than 256",
 		web + "    user: a: b":                                    "compose.yaml:4 error mapping values",
 		web + "    depends_on:\n    - db":                         "compose.yaml:5 error undefined service",

@@ -161,10 +161,7 @@ type entry struct {
 
 func (t *translator) readEntries(s *service) {
 	known := slices.DeleteFunc(append(attributesOf("ingress"), "host", "path", "strip_prefix", "dns"), func(key string) bool { return key == "service" || key == "weights" })
-	targets := slices.Clone(s.Expose)
-	for _, p := range s.Ports {
-		targets = append(targets, fmt.Sprint(p.Target))
-	}
+	targets := declaredPorts(s.ServiceConfig)
 	for _, item := range listOf(s.extension.values["ingress"]) {
 		if host, ok := item.(string); ok {
 			item = map[string]any{"host": host}
@@ -176,8 +173,8 @@ func (t *translator) readEntries(s *service) {
 		if e.has("path") {
 			e.path = fmt.Sprint(e.values["path"])
 		}
-		if e.port, _ = typed(e.values["port"]).(int); !e.has("port") && !e.has("redirect") && len(numbers(targets)) == 1 {
-			e.port = numbers(targets)[0]
+		if e.port, _ = typed(e.values["port"]).(int); !e.has("port") && !e.has("redirect") && len(targets) == 1 {
+			e.port = targets[0]
 		}
 		if e.port == 0 && !e.has("redirect") {
 			t.fail(e.at, fmt.Sprintf("Write ingress: {host: %s, port: 80}, with the port inside the container.", e.host), "the ingress of %s does not say which port", s.Name)

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -101,9 +102,12 @@ var rules = []rule{
 	{inService + "volumes.volume.", "labels", noEffect, "Nothing reads labels.", ""},
 
 	{"volumes.*.", "name labels", noEffect, "A volume belongs to its system, and is called volume-KEY.", ""},
-	{"volumes.*.", "external driver driver_opts", refused, "Remove it for a new, empty volume. To bring data along, mount a directory of the project or a path of the node.", "false local"},
-	{"networks.*.", "name external attachable", noEffect, "A network has only this system's services. Others reach them by published ports or an ingress.", "false"},
-	{"networks.*.", "internal", noEffect, "Its services can still connect to the outside. Prevent that in the nodes' firewall.", "false"},
+	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume stands for the path in `device`. Others are refused.", ""},
+	{"volumes.*.", "external driver", refused, "Remove it for a new, empty volume. To bring data along, mount a directory of the project or a path of the node.", "false local"},
+	{"networks.*.", "name external", works, "Projects that name the same network [share it](NETWORK.md#networks-between-systems). It need not exist before.", ""},
+	{"networks.*.external.", "name", works, "", ""},
+	{"networks.*.", "internal", works, "A service with only such networks connects only to services, and publishes no ports.", ""},
+	{"networks.*.", "attachable", noEffect, "Only deployed services join a network.", "false"},
 	{"networks.*.", "driver driver_opts ipam enable_ipv4 enable_ipv6 labels", noEffect, "A network only says who may reach whom, by name.", "bridge overlay"},
 	{"secrets.*.", "file environment external name", works, "Set an external one with `isonomia secret set --system PROJECT NAME`.", ""},
 	{"secrets.*.external.", "name", works, "", ""},
@@ -177,6 +181,8 @@ func (p *Project) reportKeys(found []finding) {
 		switch names, ok := deployed[f.at[0]]; {
 		case ok && !slices.Contains(names, f.at[1]):
 		case (key == "name" || key == "restart") && p.docs.written(f.at) == nil: // the loader has added it
+		case key == "labels" && f.at[0] == "services":
+			p.warn(f.at, cmp.Or(traefikHint(p.spec.Services[f.at[1]]), f.note), "%s has no effect here", key)
 		case f.verdict == refused:
 			p.fail(f.at, f.note, "%s is not supported", key)
 		default:

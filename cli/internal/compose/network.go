@@ -31,9 +31,30 @@ func (t *translator) networks(s *service) {
 	if !slices.Equal(networks, []string{"default"}) {
 		t.optional(s.at.in("networks"), "networks", networks)
 	}
+	t.optional(s.at.in("networks"), "shared_networks", t.sharedNetworks(s))
+	t.optional(s.at.in("networks"), "internal", t.isInternal(s))
 	if !s.isJob {
 		t.optional(s.at, "aliases", t.aliases(s))
 	}
+}
+
+// sharedNetworks returns the networks of a service whose names are not made of the project's, so that others can name them.
+func (t *translator) sharedNetworks(s *service) (names []string) {
+	for _, key := range state.SortedKeys(s.Networks) {
+		n := t.project.spec.Networks[key]
+		isOwn := !bool(n.External) && n.Name == t.project.spec.Name+"_"+key
+		if n.Name != "" && !isOwn && t.takesEffect(place{"networks", key}, "the network %s has only this project's services", key) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// isInternal reports whether none of a service's networks leads outside.
+func (t *translator) isInternal(s *service) bool {
+	keys := state.SortedKeys(s.Networks)
+	leadsOut := func(key string) bool { return !t.project.spec.Networks[key].Internal }
+	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.takesEffect(place{"networks", keys[0], "internal"}, "internal has no effect")
 }
 
 var hostName = pattern(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.|$))+$`)
@@ -74,11 +95,13 @@ func (t *translator) aliases(s *service) (aliases []string) {
 	return aliases
 }
 
-// port is a port block. It carries TCP and UDP.
+// port is a port block.
 type port struct {
-	at     place
-	number int // on the node; 0: any
-	public bool
+	at         place
+	number     int // on the node; 0: any
+	public     bool
+	endpoints  []string // as in publish
+	hasAddress bool     // they have addresses that the first translation refused
 }
 
 func portName(target int) string { return fmt.Sprintf("p%d", target) }
@@ -94,7 +117,7 @@ func (t *translator) ports(s *service) {
 	}
 	if s.NetworkMode == "host" {
 		for _, n := range numbers(slices.Concat(s.Expose, s.image.Ports)) {
-			ports[n] = port{s.at.in("network_mode"), n, true}
+			ports[n] = port{at: s.at.in("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
 		}
 	}
 	t.readEntries(s)
@@ -109,6 +132,9 @@ func (t *translator) ports(s *service) {
 			t.optional(p.at, "assign", p.number)
 			t.set(p.at, "to", target)
 			t.set(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])
+			if len(p.endpoints) > 0 && (p.hasAddress || t.takesEffect(place{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
+				t.set(p.at, "publish", p.endpoints)
+			}
 		})
 	}
 }
@@ -121,17 +147,32 @@ func (t *translator) publish(s *service, given types.ServicePortConfig, ports ma
 	if p.number, err = strconv.Atoi(first); err != nil {
 		t.fail(p.at, "Write a number or a range.", "%q cannot be published", given.Published)
 	}
-	if protocol := strings.ToLower(given.Protocol); protocol != "tcp" && protocol != "udp" {
+	protocol := strings.ToLower(given.Protocol)
+	if protocol != "tcp" && protocol != "udp" {
 		t.fail(p.at, "Use tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
 	}
-	host, _ := netip.ParseAddr(strings.Trim(cmp.Or(given.HostIP, "::"), "[]"))
-	if p.public = host.IsUnspecified(); !p.public && !host.IsLoopback() {
-		t.fail(p.at, "Remove the address to open the port to everybody, or write 127.0.0.1 for its node alone.", "a service moves between nodes, and cannot be published on %s only", given.HostIP)
+	address := strings.Trim(given.HostIP, "[]")
+	host, _ := netip.ParseAddr(address) // the model's parser checks it
+	other, twice := ports[target]
+	if twice && other.number != p.number {
+		t.fail(p.at, "Give both the same number on the node.", "port %d of %s is published in two ways", target, s.Name)
 	}
-	if other, twice := ports[target]; twice && (other.number != p.number || other.public != p.public) {
-		t.fail(p.at, "Keep one of the two: it carries TCP and UDP.", "port %d of %s is published in two ways", target, s.Name)
+	if t.isInternal(s) {
+		t.warn(p.at, "Add a network that is not internal.", "other machines do not reach port %d: all networks of %s are internal", target, s.Name)
+	} else {
+		p.public, p.endpoints = other.public || !host.IsLoopback(), append(other.endpoints, strings.TrimPrefix(address+"/"+protocol, "/"))
+		p.hasAddress = other.hasAddress || address != "" && !host.IsLoopback() && !host.IsUnspecified() || twice && other.public == host.IsLoopback()
 	}
 	ports[target] = p
+}
+
+// declaredPorts returns the ports inside a container that ports and expose name.
+func declaredPorts(s *types.ServiceConfig) []int {
+	targets := slices.Clone(s.Expose)
+	for _, p := range s.Ports {
+		targets = append(targets, fmt.Sprint(p.Target))
+	}
+	return numbers(targets)
 }
 
 // numbers returns the distinct ports of a list such as "80", "53/udp".

@@ -38,6 +38,9 @@ type Options struct {
 
 // Project is a Compose project that was read.
 type Project struct {
+	// FirstTranslation makes the model that release a471ed3 made, where that took the file.
+	FirstTranslation bool
+
 	report
 	Dir    string       // absolute
 	Source state.Source // the YAML files, for Diagnostics.Text

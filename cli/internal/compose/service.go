@@ -37,12 +37,13 @@ type service struct {
 
 	mounts            []mount // see mountsOf
 	nodeMounts, tmpfs []string
+	localTime         bool
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
 	s := &service{ServiceConfig: c, at: place{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
-	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database")
+	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners")
 	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	s.isJob = strings.HasSuffix(s.Deploy.Mode, "-job") || s.extension.has("schedule")
 	for _, other := range t.project.spec.Services {
@@ -204,7 +205,7 @@ func restartPolicy(s *service) string {
 func (t *translator) confinement(s *service) {
 	t.optional(s.at.in("read_only"), "read_only", s.ReadOnly)
 	t.optional(t.either(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
-	t.optional(s.at.in("volumes"), "mounts", s.nodeMounts)
+	t.nodePaths(s)
 	t.optional(s.at.in("extra_hosts"), "extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList("="))))
 	t.optional(s.at.in("cap_add"), "capabilities", s.CapAdd)
 	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)

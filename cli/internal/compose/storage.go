@@ -22,6 +22,7 @@ import (
 const (
 	namedVolume     = "volume-"
 	directoryVolume = "dir-"
+	fileVolume      = "file-"
 	filesPackage    = "files-"
 )
 
@@ -37,7 +38,8 @@ type store struct {
 // mount is an item of volumes.
 type mount struct {
 	types.ServiceVolumeConfig
-	at place
+	at     place
+	device string // as written, if it is a volume that driver_opts bind to a path
 }
 
 // mountsOf returns a service's mounts, with those of volumes_from. The loader has refused cycles.
@@ -49,7 +51,7 @@ func (t *translator) mountsOf(s *service) []mount {
 	for _, v := range s.Volumes {
 		at := s.at.in("volumes", v.Target)
 		t.plain(at, v.Source)
-		s.mounts = append(s.mounts, mount{v, at})
+		s.mounts = append(s.mounts, t.throughDriver(mount{ServiceVolumeConfig: v, at: at}))
 	}
 	for _, from := range s.VolumesFrom {
 		name, mode, _ := strings.Cut(from, ":")
@@ -88,7 +90,7 @@ func (t *translator) inProject(m mount) bool {
 	item := t.docs.written(m.at)
 	written := t.docs.text(cmp.Or(t.docs.value(item, "source"), item))
 	_, inside := below(t.project.Dir, m.Source)
-	return strings.HasPrefix(written, ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
+	return strings.HasPrefix(cmp.Or(m.device, written), ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
 }
 
 func isFile(path string) bool { return firstIn("", []string{path}) != "" }
@@ -186,21 +188,6 @@ func (t *translator) volume(s *service, m mount, from *store, subpath string) {
 	})
 }
 
-func (t *translator) nodeMount(s *service, m mount) {
-	source := path.Clean(filepath.ToSlash(m.Source))
-	switch {
-	case slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, path.Base(source)):
-		t.fail(m.at, "Remove the service, or put it into a profile. For a reverse proxy, use ingress in x-isonomia; for an overview, isonomia ui.",
-			"%s needs %s, but no Docker runs these services", s.Name, path.Base(source))
-		return
-	case source == "/etc/localtime" || source == "/etc/timezone":
-		t.warn(m.at, "Set TZ in environment.", "%s is not mounted, since it may differ between nodes", source)
-		return
-	}
-	t.warn(m.at, fmt.Sprintf("Start the agents with --allow-path %s, or use a named volume.", source), "%s is a path of the node: its files neither move nor get snapshots", source)
-	s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
-}
-
 // relative returns a path of this machine as the Compose file would have it.
 func (t *translator) relative(file string) string {
 	rel, inside := below(t.project.Dir, file)
@@ -217,10 +204,7 @@ func (t *translator) storeName(prefix, file string) string {
 func (t *translator) projectMount(s *service, m mount) {
 	shown := t.relative(m.Source)
 	if isFile(m.Source) {
-		if !m.ReadOnly {
-			t.warn(m.at, "Add :ro. If the program must write to it, mount its directory.", "%s is mounted read-only, and each deploy brings its edits", shown)
-		}
-		t.files(m.at, m.Source, m.Target)
+		t.singleFile(s, m)
 		return
 	}
 	_, err := os.Stat(m.Source)
@@ -249,8 +233,7 @@ func (t *translator) files(at place, source, target string) {
 		t.fail(at, "Create it, or correct the path.", "%s does not exist", shown)
 		return
 	}
-	if raw, err := readRegular(source, state.MaxSecret); err == nil &&
-		(slices.Contains(t.privateFiles(), source) || strings.HasPrefix(filepath.Base(source), ".env") || bytes.Contains(raw, []byte("PRIVATE KEY-----"))) {
+	if raw, private := t.readPrivate(source); private {
 		t.content(at, target, t.withSecrets(at, t.variables.tokenFor("file", strings.TrimLeft(shown, "./"), string(raw))), nil)
 		return
 	}
@@ -263,6 +246,12 @@ func (t *translator) files(at place, source, target string) {
 		inside += hcltext.Escape("/" + filepath.Base(source))
 	}
 	t.block(at, "mount", target, func() { t.set(at, "source", expression(`"`+inside+`"`)) })
+}
+
+// readPrivate returns a file that must travel as a secret.
+func (t *translator) readPrivate(file string) (raw []byte, private bool) {
+	raw, err := readRegular(file, state.MaxSecret)
+	return raw, err == nil && (slices.Contains(t.privateFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || bytes.Contains(raw, []byte("PRIVATE KEY-----")))
 }
 
 func (t *translator) content(at place, target string, text expression, mode *types.FileMode) {
@@ -322,7 +311,7 @@ func (t *translator) store(s *store) {
 		if os.IsPermission(err) {
 			t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
 		}
-		if len(entries) > 0 || !s.isVolume {
+		if len(entries) > 0 || !s.isVolume || isFile(s.path) {
 			t.storeFiles(s)
 		}
 		if s.isVolume {

@@ -13,10 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // ModelFile is the name of the model in the cluster.
-const ModelFile = "compose.hcl"
+const ModelFile = api.ComposeModelFile
 
 // Model is a translated project. If Diagnostics has an error, nothing else is valid.
 type Model struct {
@@ -74,12 +75,15 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 
 func (t *translator) write(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.extension(nil, spec.Extensions, "copies", "backups", "secrets", "plain")
+	t.defaults = t.extension(nil, spec.Extensions, "copies", "backups", "secrets", "plain", "shared_paths", "path_owners")
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
 	}
 	t.backups(t.defaults) // checks its keys, even if there is no state
 	t.findWritable()
+	if !t.project.FirstTranslation {
+		t.line(nil, api.TranslationMark)
+	}
 	t.set(place{"name"}, "system", modelName(t.plain(place{"name"}, spec.Name)))
 	for _, s := range t.services {
 		t.service(s)
@@ -88,6 +92,14 @@ func (t *translator) write(images map[string]image.Config) {
 		t.store(t.stores[name])
 	}
 	t.ingresses()
+}
+
+// takesEffect reports whether the model gets something that the first translation left out. If not, it warns.
+func (t *translator) takesEffect(at place, format string, args ...any) bool {
+	if t.project.FirstTranslation {
+		t.warn(at, "Once all nodes are upgraded, plan and deploy with --retranslate.", "as under the earlier release, "+format, args...)
+	}
+	return !t.project.FirstTranslation
 }
 
 // parse checks the model as a node will.

@@ -35,7 +35,8 @@ type builder struct {
 	named    map[netip.Addr]bool
 	slots    map[Slot]bool // of the previous table
 	lastSlot Slot
-	networks map[string]map[string][]string
+	networks map[string]map[string][]string // of containers, by system and service
+	members  map[string][]string            // the systems in each network
 }
 
 // Build returns the table of a node. Routes keep the numbers that they have in the previous table.
@@ -56,13 +57,14 @@ func Build(s *state.State, local Local, previous Table) Table {
 		}
 	}
 	services := listening(s)
-	b.networks = networksOf(services)
+	b.findNetworks(services)
 	for _, v := range services { // first, so that no instance takes the address of a service
 		b.named[v.address()] = true
 	}
 	for _, v := range services {
 		b.addService(v)
 	}
+	b.nameAbroad()
 	b.closePorts()
 	b.closeStandbys()
 	b.addHosts()

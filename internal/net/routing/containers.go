@@ -49,7 +49,7 @@ func isContainer(r *state.Instance) bool { return r.Spec.Launch.Container.Enable
 // addAnyPort leads the undeclared ports of a name to its containers.
 func (b *builder) addAnyPort(name Name, containers []*state.Instance) {
 	route := b.route(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
-	route.Systems, route.Slot = Systems{name.System}, b.slot(route.Target)
+	route.Systems, route.Slot = append(Systems{name.System}, b.neighbours(name.System, name.Service)...), b.slot(route.Target)
 	for _, r := range containers {
 		known := slices.ContainsFunc(route.Upstreams, func(u Upstream) bool { return u.Node == r.Node })
 		if !known && startsAlone(r, containers) && !slices.Contains(route.Fenced, r.Node) {
@@ -66,7 +66,7 @@ func (b *builder) addAnyPort(name Name, containers []*state.Instance) {
 		}
 	}
 	b.table.Routes = append(b.table.Routes, route)
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.apart(containers)}
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.apart(containers, AnyPort)}
 	if b.staysHere(route, containers) {
 		redirect.Instances = route.Instances
 	}
@@ -87,31 +87,4 @@ func (b *builder) slot(target Target) Slot {
 // startsAlone reports whether a container is starting, and takes the place of no other. Its health may depend on its clients.
 func startsAlone(r *state.Instance, all []*state.Instance) bool {
 	return r.Phase == state.Starting && !slices.ContainsFunc(all, func(other *state.Instance) bool { return other.Obsolete })
-}
-
-// apart returns the full names of the containers that share no network with a service of their system.
-func (b *builder) apart(instances []*state.Instance) (names []string) {
-	system := instances[0].System
-	own := b.networks[system][instances[0].Service]
-	for other, networks := range b.networks[system] {
-		if len(own) > 0 && !slices.ContainsFunc(networks, func(n string) bool { return slices.Contains(own, n) }) {
-			names = append(names, state.FullName(system, other))
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// networksOf returns the networks of containers by system and service. During a deployment those of both versions count.
-func networksOf(services []service) map[string]map[string][]string {
-	all := map[string]map[string][]string{}
-	for _, v := range services {
-		for _, r := range those(v.instances, func(r *state.Instance) bool { return isContainer(r) && (!r.Obsolete || r.Phase.Alive()) }) {
-			if all[v.system] == nil {
-				all[v.system] = map[string][]string{}
-			}
-			all[v.system][v.name] = append(all[v.system][v.name], r.Networks()...)
-		}
-	}
-	return all
 }

@@ -29,10 +29,28 @@ func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
 		return service{r.System, name, []*state.Instance{r}}
 	}
 	all := []service{of("db", true, "back"), of("api", true, "back", "default"), of("web", true), of("process", false)}
-	b := builder{networks: networksOf(all)}
+	var b builder
+	b.findNetworks(all)
 	for i, want := range [][]string{{"web.shop.internal"}, nil, {"db.shop.internal"}, nil} {
-		if got := b.apart(all[i].instances); !slices.Equal(got, want) {
+		if got := b.apart(all[i].instances, AnyPort); !slices.Equal(got, want) {
 			t.Errorf("%s: %v", all[i].name, got)
 		}
+	}
+}
+
+func TestNeighboursTakeNoName(t *testing.T) {
+	t.Parallel()
+	var b builder
+	var all []service
+	for _, system := range []string{"blog", "front", "shop"} {
+		r := &state.Instance{}
+		r.System, r.Spec.Launch.Container.Enabled, r.Network = system, true, &state.Network{Shared: []string{"proxy"}}
+		all = append(all, service{system, "web", []*state.Instance{r}})
+		b.table.Names = append(b.table.Names, Name{System: system, Service: "web", Short: []string{"web", system, system + ".org"}})
+	}
+	b.findNetworks(all)
+	b.nameAbroad()
+	if blog := b.table.Names[0]; !slices.Equal(blog.In("front"), []string{"blog"}) || len(blog.In("bank")) > 0 {
+		t.Error(blog.Abroad)
 	}
 }

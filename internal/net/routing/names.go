@@ -12,10 +12,12 @@ var loopbackNames = []string{"localhost", "localhost.localdomain", "ip6-localhos
 func (n Name) In(system string) []string {
 	const maxLength = 253
 	names := []string{strings.ToLower(n.Full)}
+	short := n.Abroad[system]
 	if n.System == system {
-		for _, name := range n.Short {
-			names = append(names, strings.ToLower(name))
-		}
+		short = n.Short
+	}
+	for _, name := range short {
+		names = append(names, strings.ToLower(name))
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		return name == "" || len(name) > maxLength || slices.Contains(loopbackNames, name) ||

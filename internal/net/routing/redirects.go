@@ -40,7 +40,7 @@ func (b *builder) claim(redirect Redirect, host netip.Addr, port int, by strengt
 
 // redirect leads the ports of a virtual address to a route, and for the route of one node also the real address.
 func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.Instance) {
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.direct(route, instances), Apart: b.apart(instances)}
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.direct(route, instances), Apart: b.apart(instances, route.Port)}
 	for _, r := range instances {
 		var by strength
 		if !r.Obsolete {
@@ -118,7 +118,7 @@ func (b *builder) closePorts() {
 		}
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(holders), func(x, y address) int { return cmp.Or(x.port-y.port, cmp.Compare(x.host, y.host)) }) {
-		if systems := admitted(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
+		if systems := b.admitted(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
 			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems})
 		}
 	}
@@ -126,7 +126,7 @@ func (b *builder) closePorts() {
 
 // admitted returns who may connect to a port that several instances have. Those that run decide, so a deployment which fails
 // shuts out no client. While none runs, the wanted ones do.
-func admitted(instances []*state.Instance, port func(*state.Instance) string) Systems {
+func (b *builder) admitted(instances []*state.Instance, port func(*state.Instance) string) Systems {
 	deciding := those(instances, func(r *state.Instance) bool { return r.Phase.Alive() })
 	if len(deciding) == 0 && !leave(instances) {
 		deciding = those(instances, func(r *state.Instance) bool { return !r.Obsolete })
@@ -138,7 +138,7 @@ func admitted(instances []*state.Instance, port func(*state.Instance) string) Sy
 		if !r.Closes(port(r)) {
 			return nil
 		}
-		systems = append(systems, r.Admitted(port(r))...)
+		systems = slices.Concat(systems, r.Admitted(port(r)), b.neighbours(r.System, r.Service))
 	}
 	slices.Sort(systems)
 	return slices.Compact(systems)

@@ -22,6 +22,8 @@ type Table struct {
 	Agent string `json:"agent,omitempty"`
 	// Hosts has, by node id, the addresses from which the connections of that node's services seem to come.
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
+	// Internal has the full names of this node's containers that may connect only to services.
+	Internal []string `json:"internal,omitempty"`
 }
 
 // Peer is another member.
@@ -116,6 +118,8 @@ type Name struct {
 	Node    string     `json:"node,omitempty"` // as in Target
 	Full    string     `json:"full"`           // valid in every system
 	Short   []string   `json:"short"`          // valid in System
+	// Abroad has those of Short that are valid in other systems, through a shared network.
+	Abroad map[string][]string `json:"abroad,omitempty"`
 }
 
 // The proxy has one listener on the loopback device, the front. The address at which a connection arrives there names its route.

@@ -47,7 +47,7 @@ func (b *builder) ownFitness(r *state.Instance) fitness {
 func (b *builder) route(target Target, instances []*state.Instance) Route {
 	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
 	route := Route{ID: b.number(target), Target: target, Fenced: b.fenced(target, instances)}
-	route.Systems = admitted(instances, func(*state.Instance) string { return target.Port })
+	route.Systems = b.admitted(instances, func(*state.Instance) string { return target.Port })
 	// The port of one node refuses connections where it would without the proxy.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))

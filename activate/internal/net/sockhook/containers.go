@@ -44,7 +44,7 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 			}
 		}
 	}
-	return w, true
+	return w, !slices.Contains(h.internal, caller)
 }
 
 // apply is what rewrite does in the kernel.

@@ -35,6 +35,7 @@ type Hooks struct {
 	starts  map[uint64]rules // by the id of the cgroup
 
 	containers map[netip.AddrPort]routing.Redirect // see Table.forContainers
+	internal   []string                            // as in Table
 }
 
 // New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
@@ -95,7 +96,7 @@ func (h *Hooks) Set(t Table) error {
 	if len(want) > maxTableRules {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
-	h.containers = t.forContainers()
+	h.containers, h.internal = t.forContainers(), t.Internal
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
@@ -193,6 +194,7 @@ type Kept struct {
 	Maps       map[string]int                      `json:"maps,omitempty"` // descriptors
 	Stamps     stamps                              `json:"stamps,omitempty"`
 	Containers map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
+	Internal   []string                            `json:"internal,omitempty"`
 }
 
 // Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
@@ -202,7 +204,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	if h.kernel == nil {
 		return Kept{}, nil
 	}
-	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers}
+	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal}
 	for name, m := range h.kernel.maps() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -219,7 +221,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
-	h.containers = kept.Containers
+	h.containers, h.internal = kept.Containers, kept.Internal
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}

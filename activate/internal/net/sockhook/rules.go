@@ -27,6 +27,8 @@ type Table struct {
 	Node    string                   `json:"node,omitempty"`
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
 	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // for TCP; a UDP socket would stay refused
+
+	Internal []string `json:"internal,omitempty"` // as in routing.Table
 }
 
 // Check returns an error if t is invalid.

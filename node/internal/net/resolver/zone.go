@@ -1,7 +1,9 @@
 package resolver
 
 import (
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -24,7 +26,7 @@ type scopedName struct{ system, name string }
 func newZone(names []routing.Name) *zone {
 	z := &zone{addresses: map[scopedName]netip.Addr{{"", "localhost."}: netip.AddrFrom4([4]byte{127, 0, 0, 1})}, pointers: map[string]string{}}
 	for _, n := range names {
-		for _, system := range []string{"", n.System} {
+		for _, system := range slices.AppendSeq([]string{"", n.System}, maps.Keys(n.Abroad)) {
 			for _, name := range n.In(system) {
 				if key := (scopedName{system, name + "."}); !z.addresses[key].IsValid() {
 					z.addresses[key] = n.Address

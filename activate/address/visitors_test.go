@@ -1,0 +1,36 @@
+package address
+
+import (
+	"net"
+	"net/netip"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestIPv6VisitorsAreNoNeighbours(t *testing.T) {
+	t.Parallel()
+	seen := func(from string) netip.Addr {
+		return visit{from: netip.MustParseAddr(from), at: state.Endpoint{Address: netip.MustParseAddr("2001:db8::1")}}.source()
+	}
+	if a := seen("2001:db8:a::1"); !a.Is4() || a.IsPrivate() || !a.IsGlobalUnicast() || a != seen("2001:db8:a::2") || a == seen("2001:db8:b::1") {
+		t.Error(a)
+	}
+}
+
+func TestTheProxyIsLocalUnderAnyAddress(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if v := (visit{netip.MustParseAddr("192.0.2.2"), state.Endpoint{Address: netip.MustParseAddr("192.0.2.1")}, c.(stream)}); !v.isLocal() {
+		t.Error("a connection over the loopback device counts as a stranger's")
+	}
+}

@@ -1,0 +1,66 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+// throughDriver returns the bind mount that a volume's driver_opts describe; m if it has none.
+func (t *translator) throughDriver(m mount) mount {
+	given, at := t.project.spec.Volumes[m.Source].DriverOpts, place{"volumes", m.Source, "driver_opts"}
+	if m.Type != types.VolumeTypeVolume || len(given) == 0 {
+		return m
+	}
+	options, device := strings.Split(strings.ReplaceAll(given["o"], " ", ""), ","), t.plain(at, given["device"])
+	if binds := slices.Contains(options, "bind") || slices.Contains(options, "rbind"); !binds || device == "" {
+		t.fail(at, "Mount that file system on the nodes, use its path, and list that under shared_paths in x-isonomia.", "driver_opts can only bind a path, with o: bind and device")
+		return m
+	}
+	if m.device = t.docs.text(t.docs.written(at.in("device"))); !path.IsAbs(device) && !filepath.IsAbs(device) {
+		device = filepath.Join(t.project.Dir, device)
+	}
+	m.Type, m.Source = types.VolumeTypeBind, filepath.Join(device, cmp.Or(m.Volume, &types.ServiceVolumeVolume{}).Subpath)
+	m.Volume, m.ReadOnly = nil, m.ReadOnly || slices.Contains(options, "ro")
+	return m
+}
+
+func isTimeZone(file string) bool { return file == "/etc/localtime" || file == "/etc/timezone" }
+
+func (t *translator) nodeMount(s *service, m mount) {
+	switch source := path.Clean(filepath.ToSlash(m.Source)); {
+	case slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, path.Base(source)):
+		t.fail(m.at, "Remove the service, or put it into a profile. For a reverse proxy, use ingress in x-isonomia; for an overview, isonomia ui.",
+			"%s needs %s, but no Docker runs these services", s.Name, path.Base(source))
+	case isTimeZone(source) && isTimeZone(m.Target):
+		s.localTime = t.takesEffect(m.at, "%s is not mounted", source)
+	case isTimeZone(source):
+		t.warn(m.at, "Mount it at the same path, or set TZ in environment.", "%s is not mounted", source)
+	default:
+		t.warn(m.at, fmt.Sprintf("Start its agent with --allow-owners %s (--allow-path gives the container other user ids there), or use a named volume.", source),
+			"%s is a path of the node: its files neither move nor get snapshots", source)
+		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
+	}
+}
+
+// nodePaths writes the attributes of run for what nodeMount has found.
+func (t *translator) nodePaths(s *service) {
+	t.optional(s.at.in("volumes"), "local_time", s.localTime)
+	if t.optional(s.at.in("volumes"), "mounts", s.nodeMounts); len(s.nodeMounts) == 0 {
+		return
+	}
+	nearest := func(key string) settings {
+		if s.extension.has(key) {
+			return s.extension
+		}
+		return t.defaults
+	}
+	shared := nearest("shared_paths")
+	t.optional(shared.at.in("shared_paths"), "shared_paths", listOf(shared.values["shared_paths"]))
+	t.pass(nearest("path_owners"), "path_owners")
+}

@@ -1,0 +1,110 @@
+package plan
+
+import (
+	"fmt"
+	"io/fs"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// PathFacts is what a node finds at a path.
+type PathFacts struct {
+	Missing  bool        `json:"missing,omitempty"`
+	Link     bool        `json:"link,omitempty"`     // it has a symbolic link in it
+	HasData  bool        `json:"has_data,omitempty"` // it is no empty directory or file
+	Unmapped bool        `json:"unmapped,omitempty"` // its file system is known to lack idmapped mounts
+	UID      int         `json:"uid"`
+	GID      int         `json:"gid"`
+	Mode     fs.FileMode `json:"mode"`
+	Owners   []int       `json:"owners,omitempty"` // of its first entries
+}
+
+// PathProblem is what stands against a PathUse.
+type PathProblem struct {
+	Text, Hint string
+	Fatal      bool // the container could not start
+	Abandons   bool // it would start without its data
+}
+
+// JudgePath returns the worst problem of a use, or the zero value. facts are by node, and lack those that did not answer.
+// user is as in Container.User.
+func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, user string) PathProblem {
+	service, where := u.Instance.Service, u.From+" on "+s.NodeName(u.Instance.Node)
+	here, answered := facts[u.Instance.Node]
+	switch {
+	case !answered:
+		return PathProblem{Text: where + " was not checked", Hint: "The node has not answered."}
+	case here.Link:
+		return PathProblem{Text: where + " has a symbolic link in it", Hint: "Mount the path that realpath prints there.", Fatal: true}
+	}
+	for _, id := range slices.Concat(u.Former, u.Choices) {
+		there, answered := facts[id]
+		if mayHaveData := there.HasData || !answered && slices.Contains(u.Former, id); mayHaveData && !here.HasData && !p.mayCreate(u) {
+			return PathProblem{Text: fmt.Sprintf("%s would find nothing in %s, while its data seem to be on %s", service, where, s.NodeName(id)), Fatal: here.Missing, Abandons: true,
+				Hint: fmt.Sprintf("Copy them first, or pin the service to %[1]s; in a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
+		}
+	}
+	if here.Missing {
+		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist", where, service), Hint: "Create it there, or mount its disk.", Fatal: !p.mayCreate(u)}
+	}
+	return u.judgeAccess(where, here, user)
+}
+
+// mayCreate reports whether another instance of the plan could make a path before it is mounted.
+func (p *Plan) mayCreate(u PathUse) bool {
+	return slices.ContainsFunc(p.Added, func(r state.InstanceSpec) bool {
+		seesNode := !r.Spec.Launch.Image && r.Spec.Type != types.Volume && r.Spec.Type != types.Package
+		writesAbove := r.Service != u.Instance.Service && slices.ContainsFunc(r.Spec.Launch.Writes(), func(dir string) bool { return dir != u.From && u.Within(dir) })
+		return r.Node == u.Instance.Node && (seesNode || writesAbove)
+	})
+}
+
+// judgeAccess only warns: an ACL may allow more than the mode, and the program may need only a directory further down.
+func (u PathUse) judgeAccess(where string, f PathFacts, user string) PathProblem {
+	r := u.Instance
+	verb, need := "write to", fs.FileMode(0o2)
+	if u.ReadOnly {
+		verb, need = "read", 0o4
+	}
+	denied := fmt.Sprintf("%s cannot %s %s, which belongs to %d:%d with mode %03o", r.Service, verb, where, f.UID, f.GID, f.Mode.Perm())
+	if f.Unmapped || !slices.Contains(rights.NodeOwners(r.Spec.Launch), u.From) {
+		switch {
+		case f.grants(need, r.Spec.UID, f.GID == r.Spec.UID):
+			return PathProblem{}
+		case f.Unmapped:
+			return PathProblem{Text: denied, Hint: fmt.Sprintf("That file system cannot map user ids: give user %d access.", r.Spec.UID)}
+		}
+		return PathProblem{Text: denied, Hint: fmt.Sprintf("For the machine's own user ids, start that agent with --allow-owners %s, and set path_owners to node.", u.From)}
+	}
+	if r.Spec.UID != 0 && (f.UID == r.Spec.UID || slices.Contains(f.Owners, r.Spec.UID)) {
+		return PathProblem{Text: fmt.Sprintf("%s has files of %d, the user id that %s has had there so far", where, r.Spec.UID, r.Service),
+			Hint: "Give them to its user in the container with chown, or set path_owners to service."}
+	}
+	name, group, _ := strings.Cut(user, ":")
+	uid, _ := strconv.Atoi(name) // a name is not judged: only the image knows its number
+	gid, unknown := strconv.Atoi(group)
+	mayBeInGroup := unknown != nil || gid == f.GID || r.Spec.Launch.Container.Groups != ""
+	if uid == 0 || f.grants(need, uid, mayBeInGroup) {
+		return PathProblem{}
+	}
+	return PathProblem{Text: denied, Hint: fmt.Sprintf("It runs as %s: change that, or the owner.", user)}
+}
+
+// grants reports whether the mode gives a user a permission, which is written as that for others.
+func (f PathFacts) grants(need fs.FileMode, uid int, inGroup bool) bool {
+	if f.Mode.IsDir() {
+		need |= 0o1
+	}
+	switch {
+	case uid == f.UID:
+		need <<= 6
+	case inGroup:
+		need <<= 3
+	}
+	return f.Mode&need == need
+}

@@ -1,0 +1,99 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// settledOwners returns whose user ids a container has in a path, if the model or an earlier deployment says; else "".
+func (c *composer) settledOwners(s *config.Service, m rights.Mount, node string) string {
+	if s.Run.PathOwners != "" {
+		return s.Run.PathOwners
+	}
+	elsewhere := ""
+	for _, u := range c.pathUsers {
+		i := slices.IndexFunc(u.mounts, func(o rights.Mount) bool { return o.From == m.From })
+		if i < 0 {
+			i = slices.IndexFunc(u.mounts, func(o rights.Mount) bool { return o.Within(m.From) || m.Within(o.From) })
+		}
+		if i < 0 || u.Service != s.Name || u.failed {
+			continue
+		}
+		owners := config.OwnersOfService
+		if slices.Contains(rights.NodeOwners(u.Spec.Launch), u.mounts[i].From) {
+			owners = config.OwnersOfNode
+		}
+		if u.Node == node {
+			return owners
+		}
+		elsewhere = cmp.Or(elsewhere, owners)
+	}
+	return elsewhere
+}
+
+// nodeOwners returns the paths in which a service would have the user ids of a node.
+func (c *composer) nodeOwners(s *config.Service, node string) (paths []string) {
+	if !s.IsContainer() || c.in.State.Version < state.NodePathsVersion {
+		return nil
+	}
+	for _, m := range nodeMounts(s) {
+		allowed := rights.Announced(c.in.State.Nodes.At(node).Attributes).Refusal(rights.Asked{Owners: []string{m.From}}) == ""
+		if owners := c.settledOwners(s, m, node); owners == config.OwnersOfNode || owners == "" && allowed {
+			paths = append(paths, m.From)
+		}
+	}
+	return paths
+}
+
+// PathUse is a path of a node that a container gets anew, or with other user ids.
+type PathUse struct {
+	rights.Mount
+	Instance state.InstanceSpec
+	// Former are the nodes on which the service leaves this path behind. Without any, Choices are the others that it might have got.
+	Former, Choices []string
+}
+
+// resolvePaths chooses the user ids in the mounts of an instance, and notes what a plan must check and tell.
+func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
+	owners := c.nodeOwners(s, r.Node)
+	r.Spec.Launch.Container.NodeOwners = strings.Join(owners, "\n")
+	if c.in.Adapt || c.holds == nil || r.Index > 0 {
+		return
+	}
+	var was state.Launch
+	if old := c.current(s.Name, r.Node); old != nil {
+		was = old.Spec.Launch
+	}
+	unused := func(nodes []string) []string {
+		return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(c.where[s.Name], id) })
+	}
+	for _, m := range nodeMounts(s) {
+		sameUser := was.Container.User == r.Spec.Launch.Container.User && slices.Contains(rights.NodeOwners(was), m.From) == slices.Contains(owners, m.From)
+		if sameUser && slices.Contains(rights.Mounts(was), m) {
+			continue
+		}
+		if why := rights.Announced(c.in.State.Nodes.At(r.Node).Attributes).Refusal(rights.Of(r.Spec)); why != "" && len(owners) > 0 {
+			// Placement lets a service stay on a node whatever that allows.
+			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start that agent with the flag.")
+			return
+		}
+		use := PathUse{Mount: m, Instance: *r}
+		if slices.Contains(localMounts(s), m) {
+			if use.Former = unused(c.holds[s.Name].nodes); len(use.Former) == 0 {
+				use.Choices = unused(c.candidates(s))
+			}
+			if !m.ReadOnly {
+				c.warnOnce("%s stays on %s with its data in %s, which are in no snapshot or backup", s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
+			}
+		}
+		if s.IsContainer() {
+			c.paths = append(c.paths, use)
+		}
+	}
+}

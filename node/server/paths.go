@@ -1,0 +1,145 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// checkPaths refuses a plan whose containers would not find their paths of the node, and warns of those that they cannot use.
+func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+	facts := n.askPaths(ctx, s, p.Paths)
+	for _, use := range p.Paths {
+		spec := use.Instance.Spec
+		image, _ := n.content.ImageConfig(ctx, spec.Package) // without it, its user is not judged
+		switch problem := p.JudgePath(s, use, facts[use.From], cmp.Or(spec.Launch.Container.User, image.RunAs)); {
+		case problem.Fatal:
+			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint}
+		case problem.Abandons && !req.AbandonVolumes:
+			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint + " To go on without them, add --abandon-volumes, which deletes nothing."}
+		case problem.Text != "":
+			p.Warnings = append(p.Warnings, problem.Text+". "+problem.Hint)
+		}
+	}
+	return nil
+}
+
+// askPaths returns the facts by path and node. A node is asked only about what it lets services mount.
+func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.PathUse) map[string]map[string]plan.PathFacts {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
+	defer cancel()
+	facts, asked := map[string]map[string]plan.PathFacts{}, map[string][]string{}
+	for _, use := range uses {
+		facts[use.From] = map[string]plan.PathFacts{}
+		for _, id := range slices.Concat([]string{use.Instance.Node}, use.Former, use.Choices) {
+			node, member := s.Nodes.Get(id)
+			if member && !node.Down && rights.Announced(node.Attributes).Refusal(rights.Asked{Mounts: []rights.Mount{use.Mount}}) == "" {
+				asked[id] = append(asked[id], use.From)
+			}
+		}
+	}
+	var mu sync.Mutex // guards facts
+	var asking sync.WaitGroup
+	for id, paths := range asked {
+		asking.Go(func() {
+			found, _ := n.pathsOn(ctx, id, paths) // JudgePath knows what silence means
+			mu.Lock()
+			defer mu.Unlock()
+			for _, path := range paths {
+				if f, ok := found[path]; ok {
+					facts[path][id] = f
+				}
+			}
+		})
+	}
+	asking.Wait()
+	return facts
+}
+
+func (n *deploys) pathsOn(ctx context.Context, node string, paths []string) (map[string]plan.PathFacts, error) {
+	if node == n.id.ID {
+		return answerPaths(ctx, paths)
+	}
+	return callPaths.Ask(ctx, n.nodes.Peers, node, paths)
+}
+
+// answerPaths does not outwait its caller for a file server that hangs.
+func answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
+	done := make(chan map[string]plan.PathFacts, 1)
+	go func() {
+		found := map[string]plan.PathFacts{}
+		for _, path := range paths {
+			if f, err := inspectPath(path); err == nil {
+				found[path] = f
+			}
+		}
+		done <- found
+	}()
+	select {
+	case found := <-done:
+		return found, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// unmappedFileSystems have no idmapped mounts. FUSE has them only if its server asks, which few do.
+var unmappedFileSystems = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
+
+// inspectPath follows no link, as a mount does not.
+func inspectPath(path string) (plan.PathFacts, error) {
+	fd, err := unix.Openat2(unix.AT_FDCWD, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+	switch {
+	case err == unix.ELOOP:
+		return plan.PathFacts{Link: true}, nil
+	case err == unix.ENOENT || err == unix.ENOTDIR:
+		return plan.PathFacts{Missing: true}, nil
+	case err != nil:
+		return plan.PathFacts{}, err
+	}
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	var system unix.Statfs_t
+	if err := unix.Fstat(fd, &st); err != nil {
+		return plan.PathFacts{}, err
+	}
+	f := plan.PathFacts{UID: int(st.Uid), GID: int(st.Gid), Mode: os.FileMode(st.Mode).Perm(), HasData: st.Size > 0}
+	f.Unmapped = unix.Fstatfs(fd, &system) == nil && slices.Contains(unmappedFileSystems, uint32(system.Type))
+	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		f.Owners, err = ownersIn(fd)
+		f.Mode, f.HasData = f.Mode|os.ModeDir, len(f.Owners) > 0
+	}
+	return f, err
+}
+
+// ownersIn returns the owners of a directory's first entries.
+func ownersIn(fd int) (owners []int, err error) {
+	const sample = 100
+	dir, err := os.Open(fmt.Sprint("/proc/self/fd/", fd))
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(sample)
+	if err == io.EOF {
+		return nil, nil
+	}
+	for _, name := range names {
+		var st unix.Stat_t
+		if name != "lost+found" && unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && !slices.Contains(owners, int(st.Uid)) {
+			owners = append(owners, int(st.Uid))
+		}
+	}
+	return owners, err
+}
