@@ -41,7 +41,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		err = n.checkEvicted(ctx, s, &u)
 	}
 	if err == nil {
-		err = n.checkVolumes(r.Context(), s, req, &u.plan)
+		err = n.checkPlan(r.Context(), s, req, &u.plan)
 	}
 	if err != nil {
 		return nil, err

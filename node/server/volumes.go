@@ -14,8 +14,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
+
+// checkPlan refuses a plan for what composing cannot know: who asks, and what the nodes have on their disks.
+func (n *deploys) checkPlan(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+	if kind := cmp.Or(req.Kind, state.KindDeploy); kind == state.KindDeploy || kind == state.KindRollback {
+		if err := checkNeighbours(ctx, s, p); err != nil {
+			return err
+		}
+	}
+	if err := n.checkPaths(ctx, s, req, p); err != nil {
+		return err
+	}
+	return n.checkVolumes(ctx, s, req, p)
+}
 
 // checkVolumes refuses a plan that would leave data in a volume behind, or with AbandonVolumes warns of it. Automatic
 // rollbacks and adaptations do not come here: nobody could answer.
@@ -59,16 +73,20 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 	return nil
 }
 
-// recheckVolumes is checkVolumes for a deploy request. Its digest proves nothing here: the plan may have been asked for with
+// recheckVolumes is checkPlan for a deploy request. Its digest proves nothing here: the plan may have been asked for with
 // AbandonVolumes, or while a volume was empty. The leader does not check, since it may lack the packages.
 func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
 	system, kind := systemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
-	if req.AbandonVolumes || kind != state.KindDeploy && kind != state.KindRollback || !plan.HadImages(n.fsm.State(), system) {
+	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.fsm.State(), system), !access.MaySeeAll(ctx, n.fsm.State())
+	if kind != state.KindDeploy && kind != state.KindRollback || !mayLoseData && !limited {
 		return nil
 	}
 	reading, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second))
 	defer cancel()
 	s, err := n.fsm.Read(reading)
+	if err == nil && req.Base > s.Systems.At(system).Generation { // it could be the newest by the time that the leader looks
+		return &api.Error{Code: api.CodeStale, Message: fmt.Sprintf("system %q has no generation %d", system, req.Base), Hint: "Plan again."}
+	}
 	if err != nil || s.Systems.At(system).Generation != req.Base { // stale, or stored already: the leader says which
 		return err
 	}
@@ -76,7 +94,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 	if err != nil {
 		return err
 	}
-	return n.checkVolumes(ctx, s, req.PlanRequest, &u.plan)
+	return n.checkPlan(ctx, s, req.PlanRequest, &u.plan)
 }
 
 func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
