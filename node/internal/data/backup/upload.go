@@ -189,7 +189,8 @@ func (u *upload) add(ctx context.Context, scope repository.Scope, sources []snap
 }
 
 func (u *upload) addPackages(ctx context.Context) {
-	packages, sources := plan.BackupPackages(u.from, u.previous.Packages), u.cfg.Sources(nil)
+	// No recovery brings the history back. With its packages, monthly backups would keep every image of a year.
+	packages, sources := plan.BackupPackages(u.from, nil), u.cfg.Sources(nil)
 	for _, tree := range state.SortedKeys(packages) {
 		if err := u.add(ctx, PackagesScope, sources, tree); err == nil {
 			u.next.Packages = append(u.next.Packages, tree)
