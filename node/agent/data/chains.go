@@ -140,8 +140,10 @@ func (d *Store) putExtension(ctx context.Context, st stream) (Dumped, error) {
 	if _, err := d.Key(ctx, of.CustodyKey()); err != nil {
 		return Dumped{}, err
 	}
-	if whole, _ := d.Has(ctx, of); whole && slices.Contains(of.Holders, d.cfg.Node) { // the fetch below meets that error too
-		return d.putStream(ctx, st)
+	if slices.Contains(of.Holders, d.cfg.Node) {
+		if whole, _ := d.Has(ctx, of); whole { // the fetch below meets that error too
+			return d.putStream(ctx, st)
+		}
 	}
 	if err := d.fetchTree(ctx, of, of.ID, snapshotstore.FetchOptions{Outline: true}); err != nil {
 		return Dumped{}, err
