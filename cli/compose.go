@@ -142,6 +142,7 @@ func (op *operation) chooseTranslation(ctx context.Context) error {
 		return &api.Error{Code: api.CodeConflict, Message: "not all nodes support --retranslate yet", Hint: "Upgrade them: isonomia members shows their versions."}
 	}
 	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
+	project.Imports = !project.FirstTranslation
 	return nil
 }
 

@@ -42,7 +42,8 @@ type operation struct {
 	why                  string
 	notes                []string          // warnings about packages, shown with the plan
 	secrets              map[string]string // of a Compose project
-	accepted             bool              // the cluster has the change
+	imports              importFlags
+	accepted             bool // the cluster has the change
 }
 
 func newDeployCommand(c *console) *cobra.Command {

@@ -13,7 +13,7 @@ import (
 )
 
 func newPlanCommand(c *console) *cobra.Command {
-	op := &operation{console: c, kind: deployKind}
+	op := &operation{console: c, kind: deployKind, dryRun: true}
 	var explain []string
 	cmd := &cobra.Command{
 		Use:   "plan [DIR]",

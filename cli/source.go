@@ -23,6 +23,7 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 	valueFlags(cmd, &op.given)
 	op.composeFlags(cmd)
 	op.retranslateFlag(cmd)
+	op.imports.register(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 }
@@ -52,9 +53,14 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 		op.req.System, op.console.system = system, system
 	}
 	if op.compose.model != nil {
-		return op.uploadCompose(ctx, m)
+		err = op.uploadCompose(ctx, m)
+	} else {
+		err = op.upload(ctx, m)
 	}
-	return op.upload(ctx, m)
+	if err != nil {
+		return err
+	}
+	return op.importData(ctx, m.Config)
 }
 
 func (op *operation) upload(ctx context.Context, m *client.Model) error {

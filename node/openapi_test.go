@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/apicheck"
@@ -231,6 +233,11 @@ func (n tour) snapshots() {
 	n.ask("POST /v1/snapshots", `{"service": "db"}`)
 	archive := n.ask("GET /v1/snapshots/archive?service=db", "")
 	n.must(n.ImportSnapshot(n.t.Context(), "", "db", bytes.NewReader(archive)))
+	source := api.ImportRequest{Service: "files", Source: "0123456789abcdef"}
+	n.must(n.BeginImport(n.t.Context(), source))
+	compressor, _ := zstd.NewWriter(nil)
+	n.must(n.SendImport(n.t.Context(), source, 0, bytes.NewReader(compressor.EncodeAll(archive, nil))))
+	n.get("volumes")
 	n.get("snapshots?service=db", "snapshots/diff?service=db&from=1")
 	n.ask("POST /v1/restore/plan", `{"service": "db"}`)
 	n.ask("POST /v1/restore", `{"service": "db"}`)

@@ -99,6 +99,11 @@ func (d *Draft) Finish(ctx context.Context, dir string, known []ID) (StateInfo, 
 	})
 }
 
+// Import returns the snapshot of one tar archive.
+func (d *Draft) Import(ctx context.Context, r io.Reader, opts archive.Options) (StateInfo, error) {
+	return d.importTar(ctx, r, opts, nil)
+}
+
 func (d *Draft) importTar(ctx context.Context, r io.Reader, opts archive.Options, seed entryWalk) (StateInfo, error) {
 	return d.step(ctx, nil, func(info *StateInfo) (*tree.SnapshotRoot, error) {
 		got, err := archive.ImportOver(ctx, seed, r, d.objects, opts)

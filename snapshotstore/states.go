@@ -336,7 +336,7 @@ func (s *Store) ImportTar(ctx context.Context, r io.Reader, opts ImportOptions) 
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}
 	defer d.Close()
-	info, err := d.importTar(ctx, r, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File}, nil)
+	info, err := d.Import(ctx, r, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File})
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}

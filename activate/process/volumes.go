@@ -140,7 +140,8 @@ func takeShared(in activate.Instance, c image.Config, files *rootfs.FS, v volume
 		heir = heirOf(files, v.At, main)
 	}
 	note, err := v.stored.Note()
-	if err == nil && (!v.ReadOnly || note == nil) {
+	top, _ := statedir.OwnerAt(v.dir()) // Reown meets that error too
+	if awaitsWriter := note != nil || top != nil && top.UID == volumes.Unowned; err == nil && (!v.ReadOnly || !awaitsWriter) {
 		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
 			if !isContainer(in) && user.UID != 0 && !isContainerID(o.UID) {
 				o = statedir.Owner{} // such a program sees only one owner

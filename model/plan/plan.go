@@ -216,9 +216,9 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		c := Change{Service: r.Service, Node: r.Node, Index: r.ShownIndex()}
 		switch {
 		case !paired && r.OnDemand != nil:
-			c.Action, c.Reasons = ActStart, []string{"it is new", describeDemand(r.OnDemand)}
+			c.Action, c.Reasons = ActStart, []string{p.describeBeginning(s, r), describeDemand(r.OnDemand)}
 		case !paired:
-			c.Action, c.Reasons = ActStart, []string{"it is new"}
+			c.Action, c.Reasons = ActStart, []string{p.describeBeginning(s, r)}
 			if had[r.Service] {
 				c.Reasons = []string{"one more instance"}
 			}

@@ -319,6 +319,8 @@ type PlanRequest struct {
 	Explain []string `json:"explain,omitempty"`
 	// NewSecrets names secrets that a plan takes as set to a new value. It stores nothing.
 	NewSecrets []string `json:"new_secrets,omitempty"`
+	// Imports has, by service, the ids of the snapshots with which the volumes of a deploy begin. In a plan, an id may be "coming".
+	Imports map[string]string `json:"imports,omitempty"`
 	// ParseOnly asks for no plan. The command of 85000fe announces a large model so; the answer is empty.
 	ParseOnly bool `json:"parse_only,omitempty"`
 }

@@ -92,14 +92,18 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
-	u, err := planModel(s, system, parsed, d)
+	imports, err := plan.ImportReturns(s, system, parsed, req.Imports)
+	if err != nil {
+		return change{}, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Run the command again."}
+	}
+	u, err := planModel(s, system, parsed, d, imports...)
 	u.selfContained = len(diags) == 0 && parsed.System == "" && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return len(svc.Packages) > 0 })
 	return u, err
 }
 
 // planModel composes a parsed model: that of the draft's source, or an empty one.
-func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft) (change, error) {
-	compose := plan.Compose{State: s, System: system, Model: parsed, Packages: d.Packages, Schemas: d.Schemas, Excluded: d.Excluded, Scaled: d.Scaled}
+func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft, returns ...state.Return) (change, error) {
+	compose := plan.Compose{State: s, System: system, Model: parsed, Packages: d.Packages, Schemas: d.Schemas, Excluded: d.Excluded, Scaled: d.Scaled, Returns: returns}
 	run := compose.Run
 	if d.Kind == state.KindDeploy {
 		run = compose.Deployment

@@ -284,6 +284,20 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Params:  route.Params{systemParam, serviceParam, consistentParam},
 		Body:    tarArchive, Answer: route.JSON[api.SnapshotTaken](),
 	}, {
+		Pattern: "GET /v1/volumes", Right: access.Look, Handler: handle(n.getVolumes),
+		ID: "listVolumes", Summary: "List the shared volumes that have data",
+		Params: route.Params{systemParam, consistentParam},
+		Answer: route.JSON[api.Volumes](),
+	}, {
+		Pattern: "POST /v1/volumes/import", Right: access.Deploy, Handler: handle(n.postImport),
+		ID: "beginImport", Summary: "Begin or resume an import for a volume",
+		Body: route.JSON[api.ImportRequest]("service", "source"), Answer: route.JSON[api.Import](),
+	}, {
+		Pattern: "PUT /v1/volumes/import", Right: access.Deploy, Handler: handle(n.putImport),
+		ID: "sendImport", Summary: "Send the rest of an import",
+		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "As at its beginning."), route.Query[uint64]("offset", "Of the body in the archive.")},
+		Body:   route.Raw("a tar archive, with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
+	}, {
 		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",
 		Details: "The caller needs the role in both systems.",

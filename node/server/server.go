@@ -23,6 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/resumable"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
@@ -105,6 +106,7 @@ type Server struct {
 	endpoints endpointCache
 	recoverer *recovery.Recoverer
 	poll      healthPoll
+	imports   resumable.Uploads
 	listener  atomic.Pointer[health.Listener] // for HTTPS
 
 	certificates *certificates.Manager
@@ -141,6 +143,7 @@ func New(cfg Config) *Server {
 func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Start) error {
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
+	defer n.imports.Close()
 	g.Go(func() error { return n.servePeers(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })

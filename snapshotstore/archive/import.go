@@ -26,6 +26,14 @@ type Options struct {
 	Limits  tree.Limits // default Limits
 	Foreign bool        // owners, set-uid, set-gid and access control lists are dropped
 	File    string      // if set, the input is no archive, but the content of the only file, which has this name
+	IDs     IDMap       // if set, access control lists, which have ids too, are dropped
+}
+
+// IDMap replaces the user and group ids of an archive.
+type IDMap interface {
+	Stored(id uint32) uint32
+	// OfTop returns the id of a top directory that the archive does not list.
+	OfTop() uint32
 }
 
 // Imported is a snapshot made of an archive. Its root object is not stored yet.
@@ -46,8 +54,11 @@ func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options
 
 // ImportOver is Import into a tree that has the entries of walk already, unless that is nil. Their objects must be stored.
 func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) error) error, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
-	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, top: newDir(),
+	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, ids: opts.IDs, top: newDir(),
 		first: map[*tree.Entry]string{}}
+	if m.ids != nil {
+		m.top.UID, m.top.GID = m.ids.OfTop(), m.ids.OfTop()
+	}
 	if walk != nil {
 		if err := walk(func(path string, e *tree.Entry) error { return m.put(path, new(*e), &tar.Header{Linkname: e.Target}) }); err != nil {
 			return out, err
@@ -100,6 +111,7 @@ type importer struct {
 	objects *tree.Writer
 	limits  tree.Limits
 	foreign bool
+	ids     IDMap
 	top     *node
 	totals  tree.Totals
 	skipped uint64
@@ -173,7 +185,20 @@ func (m *importer) member(path string, h *tar.Header, r io.Reader) error {
 func dropRights(e *tree.Entry) {
 	e.Mode &= 0o1777
 	e.UID, e.GID = 0, 0
-	e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x tree.Xattr) bool { return !strings.HasPrefix(x.Name, "user.") })
+	e.Xattrs = withoutACLs(e.Xattrs)
+}
+
+func withoutACLs(all []tree.Xattr) []tree.Xattr {
+	return slices.DeleteFunc(slices.Clone(all), func(x tree.Xattr) bool { return !strings.HasPrefix(x.Name, "user.") })
+}
+
+// stored returns an entry as the snapshot gets it. That includes the directories which the archive only implies.
+func (m *importer) stored(x *node) tree.Entry {
+	e := *x.Entry
+	if m.ids != nil {
+		e.UID, e.GID, e.Xattrs = m.ids.Stored(e.UID), m.ids.Stored(e.GID), withoutACLs(e.Xattrs)
+	}
+	return e
 }
 
 // path checks a name; "." is the root.
@@ -334,7 +359,7 @@ func (m *importer) find(path string) *node {
 
 // root writes the directory objects, once all entries are known, and returns the root.
 func (m *importer) root() (*tree.SnapshotRoot, error) {
-	top := *m.top.Entry
+	top := m.stored(m.top)
 	var content tree.ID
 	var err error
 	if top.Dir, content, err = m.dir(m.top, "."); err != nil {
@@ -348,7 +373,7 @@ func (m *importer) dir(x *node, rel string) (tree.Ref, tree.ID, error) {
 	out := m.objects.Dir()
 	for _, part := range slices.Sorted(maps.Keys(x.children)) {
 		child := x.children[part]
-		e := *child.Entry
+		e := m.stored(child)
 		e.Name = part
 		path := tree.Join(rel, part)
 		var content tree.ID

@@ -5,13 +5,15 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 )
 
 const (
 	// IDs is how many user ids, and group ids, a container has.
-	IDs = 1 << 16
-	// DiskBase is what a volume stores for id 0 of any container. systemd reserves this "foreign" range for that purpose.
-	DiskBase = 0x7FFE0000
+	IDs = volumes.IDs
+	// DiskBase is what a volume stores for id 0 of any container.
+	DiskBase = volumes.DiskBase
 
 	// The ranges of running containers lie in what systemd reserves for containers, above those of /etc/subuid and LXD.
 	firstRange = 0x40000000

@@ -101,9 +101,11 @@ var rules = []rule{
 	{inService + "volumes.volume.", "nocopy subpath", works, "", ""},
 	{inService + "volumes.volume.", "labels", noEffect, "Nothing reads labels.", ""},
 
-	{"volumes.*.", "name labels", noEffect, "A volume belongs to its system, and is called volume-KEY.", ""},
+	{"volumes.*.", "name external", works, "They name Docker's volume from which the data [come in](#moving-in). Here a volume belongs to one system, and is called volume-KEY.", ""},
+	{"volumes.*.external.", "name", works, "", ""},
+	{"volumes.*.", "labels", noEffect, "Nothing reads labels.", ""},
 	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume stands for the path in `device`. Others are refused.", ""},
-	{"volumes.*.", "external driver", refused, "Remove it for a new, empty volume. To bring data along, mount a directory of the project or a path of the node.", "false local"},
+	{"volumes.*.", "driver", refused, "Remove it, and bring the data along with --import; or mount a path of the node.", "local"},
 	{"networks.*.", "name external", works, "Projects that name the same network [share it](NETWORK.md#networks-between-systems). It need not exist before.", ""},
 	{"networks.*.external.", "name", works, "", ""},
 	{"networks.*.", "internal", works, "A service with only such networks connects only to services, and publishes no ports.", ""},

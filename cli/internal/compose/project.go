@@ -40,6 +40,8 @@ type Options struct {
 type Project struct {
 	// FirstTranslation makes the model that release a471ed3 made, where that took the file.
 	FirstTranslation bool
+	// Imports makes directories with data Model.Data, and no packages.
+	Imports bool
 
 	report
 	Dir    string       // absolute

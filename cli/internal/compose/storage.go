@@ -13,7 +13,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
-	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -33,6 +32,7 @@ type store struct {
 	path     string // of its files on this machine; "" for a named volume
 	isVolume bool
 	policy   []settings // x-isonomia of the volume, then of its services
+	data     Data
 }
 
 // mount is an item of volumes.
@@ -131,6 +131,9 @@ func (t *translator) mounts(s *service) {
 	for _, ref := range s.Configs {
 		t.configMount(s.at.in("configs", ref.Source), types.FileReferenceConfig(ref))
 	}
+	for _, at := range own {
+		t.Anonymous = append(t.Anonymous, at+" of "+s.Name)
+	}
 	switch {
 	case len(own) > 0 && s.replicas:
 		t.warn(s.at, "Mount a named volume there.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
@@ -155,8 +158,13 @@ func tmpfs(m mount) string {
 
 func (t *translator) namedVolume(name string) *store {
 	at := place{"volumes", name}
-	own := t.extension(at, t.project.spec.Volumes[name].Extensions, "copies", "backups")
-	return t.addStore("the volume "+name, &store{at: at, name: modelName(namedVolume + name), isVolume: true, policy: []settings{own}})
+	given := t.project.spec.Volumes[name]
+	if bool(given.External) && t.project.FirstTranslation {
+		t.fail(at.in("external"), "Once all nodes are upgraded, plan and deploy with --retranslate.", "as under the earlier release, external is not supported")
+	}
+	own := t.extension(at, given.Extensions, "copies", "backups")
+	return t.addStore("the volume "+name, &store{at: at, name: modelName(namedVolume + name), isVolume: true, policy: []settings{own},
+		data: Data{Docker: given.Name, External: bool(given.External)}})
 }
 
 func (t *translator) addStore(owner string, s *store) *store {
@@ -177,6 +185,7 @@ func (t *translator) volume(s *service, m mount, from *store, subpath string) {
 	t.block(m.at, "volume", label, func() {
 		if t.set(m.at, "path", m.Target); from != nil {
 			from.policy = append(from.policy, s.extension)
+			from.data.ForUser = from.data.ForUser || !m.ReadOnly && !s.startsAsRoot()
 			t.set(m.at, "from", from.name)
 		}
 		if subpath = path.Join(".", subpath, options.Subpath); subpath != "." {
@@ -308,10 +317,12 @@ func (t *translator) store(s *store) {
 	t.block(s.at, "service", s.name, func() {
 		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
 		entries, err := os.ReadDir(s.path)
-		if os.IsPermission(err) {
+		switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
+		case imported:
+			t.noteData(s, len(entries) > 0 || os.IsPermission(err))
+		case os.IsPermission(err):
 			t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
-		}
-		if len(entries) > 0 || !s.isVolume || isFile(s.path) {
+		case len(entries) > 0 || !s.isVolume || isFile(s.path):
 			t.storeFiles(s)
 		}
 		if s.isVolume {
@@ -331,50 +342,6 @@ func (t *translator) storeFiles(s *store) {
 		return
 	}
 	if t.omitPrivate(s); s.isVolume {
-		t.warn(s.at, "If no service writes to it, add :ro wherever it is mounted: then each deploy brings your edits.",
-			"%s is data: the first deploy copies it, and later edits here do not arrive", t.relative(s.path))
+		t.warnOfData(s)
 	}
-}
-
-// privateFiles returns the files from which the project takes passwords.
-func (t *translator) privateFiles() []string {
-	files := slices.Clone(t.project.envFiles)
-	for _, s := range t.project.spec.Secrets {
-		files = append(files, s.File)
-	}
-	for _, s := range t.project.spec.DisabledServices {
-		for _, f := range s.EnvFiles {
-			files = append(files, f.Path)
-		}
-	}
-	return files
-}
-
-// omitPrivate keeps a directory's private files on this machine, unless its ignore file asks for them.
-func (t *translator) omitPrivate(s *store) {
-	lines := []string{"/.git", ".env", ".env.*", "!.env.example", "!.env.sample", "!.env.dist"}
-	for _, file := range t.privateFiles() {
-		if rel, inside := below(s.path, file); inside {
-			lines = append(lines, "/"+strings.NewReplacer("[", `\[`, "*", `\*`, "?", `\?`).Replace(rel))
-		}
-	}
-	var private []string
-	rules, err := ignore.Load(s.path)
-	if err == nil {
-		private, err = rules.Overlooked(os.DirFS(s.path), lines)
-	}
-	if err != nil {
-		t.fail(s.at, "", "%v", err)
-	}
-	t.skips[filepath.Clean(s.path)] = func(rel string, isDir bool) bool { return slices.Contains(private, rel) || rules.Skips(rel, isDir) }
-	if len(private) > 0 {
-		t.omitted = append(t.omitted, fmt.Sprintf("list %q in %q", private, t.relative(s.path)+"/"+ignore.File))
-		t.warn(s.at, fmt.Sprintf("To send one, write !NAME into %s/%s. NAME alone ends this warning.", t.relative(s.path), ignore.File),
-			"%s is sent without %s", t.relative(s.path), strings.Join(private, ", "))
-	}
-}
-
-// Skips reports whether an entry stays out of the package whose absolute path is dir.
-func (m *Model) Skips(dir, rel string, isDir bool) bool {
-	return m.skips[dir] != nil && m.skips[dir](rel, isDir)
 }

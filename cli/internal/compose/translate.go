@@ -26,6 +26,8 @@ type Model struct {
 	Config      *config.Model
 	Secrets     map[string]string        // the values to set, by name
 	KeepImages  map[string]time.Duration // as in client.Model
+	Data        map[string]Data          // by the service of a volume
+	Anonymous   []string                 // the volumes that have no name, as "PATH of SERVICE"
 
 	// These are by the Location of a package.
 	Builds  map[string]*Build
@@ -53,7 +55,7 @@ type translator struct {
 
 // Translate makes the model. images has what is known of the services' images, by their names in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
-	m := &Model{project: p, Secrets: map[string]string{}, KeepImages: map[string]time.Duration{},
+	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{}}
 	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics)}, variables: p.variables,
 		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}}

@@ -1,0 +1,219 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/internal/image/intake"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const dockerPrefix = "docker:"
+
+type importFlags struct {
+	given      []string
+	fromDocker bool
+}
+
+func (f *importFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: a volume that is not deployed begins with a directory, a tar archive or docker:NAME (repeatable)")
+	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "the volumes of a Compose file that are not deployed begin with the data that Docker has for them here")
+	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
+}
+
+// sources returns those of --import by service.
+func (f *importFlags) sources(m *config.Model) (map[string]string, error) {
+	var volumes []string
+	for _, svc := range m.Services {
+		if svc.Type == types.Volume {
+			volumes = append(volumes, svc.Name)
+		}
+	}
+	all := map[string]string{}
+	for _, arg := range f.given {
+		volume, source, _ := strings.Cut(arg, "=")
+		if source == "" || all[volume] != "" || !slices.Contains(volumes, volume) {
+			return nil, usagef("the volumes are: "+cmp.Or(strings.Join(volumes, ", "), "none"), "--import %q: write VOLUME=SOURCE, once for a volume", arg)
+		}
+		all[volume] = source
+	}
+	return all, nil
+}
+
+// volumeImport is data of this machine with which a volume begins.
+type volumeImport struct {
+	compose.Data
+	service string
+	survey  intake.Survey
+}
+
+func (v volumeImport) inDocker(ctx context.Context, name string) volumeImport {
+	v.Data = compose.Data{Docker: name, Dir: compose.DockerVolume(ctx, name), Shown: "Docker's volume " + name, External: v.External}
+	return v
+}
+
+// importData sends existing data for the volumes that have none yet, and completes the request. A plan only looks at them.
+func (op *operation) importData(ctx context.Context, m *config.Model) error {
+	if op.imports.fromDocker && op.compose.model != nil {
+		for _, volume := range op.compose.model.Anonymous {
+			op.notes = append(op.notes, volume+" is an anonymous volume, which is not imported. To bring its data, mount a named volume there, and use --import")
+		}
+	}
+	all, err := op.chooseImports(ctx, m)
+	if op.req.Imports = nil; err != nil || len(all) == 0 {
+		return err
+	}
+	op.req.Imports = map[string]string{}
+	for i := range all { // first, so that one refusal wastes no upload
+		v := &all[i]
+		switch err := op.surveyImport(ctx, v); {
+		case errors.Is(err, intake.ErrInUse) && op.dryRun:
+			op.notes = append(op.notes, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
+		case err != nil:
+			return v.explain(err)
+		default:
+			op.sayf("%s gets %s: %s.", v.service, oneLine(v.Shown), byteSize(v.survey.Bytes))
+		}
+		op.req.Imports[v.service] = plan.ComingImport
+	}
+	if op.dryRun {
+		return nil
+	}
+	for _, v := range all {
+		if op.req.Imports[v.service], err = op.sendImport(ctx, v); err != nil {
+			return v.explain(err)
+		}
+	}
+	return nil
+}
+
+func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen []volumeImport, err error) {
+	given, err := op.imports.sources(m)
+	data := cmp.Or(op.compose.model, &compose.Model{}).Data
+	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
+		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release")
+	}
+	if err != nil || len(given)+len(data) == 0 {
+		return nil, err
+	}
+	has, err := op.client.Volumes(ctx, op.req.System)
+	if err != nil {
+		return nil, err
+	}
+	var offered []volumeImport
+	var absent []string // of what --from-docker asks for
+	found := false      // a named volume, now or at an earlier deploy
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(state.SortedKeys(given), state.SortedKeys(data)...)))) {
+		v, standing := volumeImport{Data: data[name], service: name}, plan.Standing(has.Standings[name])
+		asked := given[name] != "" || op.imports.fromDocker && v.Docker+v.Dir != ""
+		if standing == plan.VolumeDeployed && asked {
+			found, op.notes = true, append(op.notes, name+" is deployed, and keeps its data. To import anew, undeploy it first")
+		}
+		if standing == plan.VolumeDeployed || standing == plan.VolumeKept && !asked {
+			continue
+		}
+		switch v = v.locate(ctx, given[name]); {
+		case v.Dir == "" && (given[name] != "" || v.External && standing == plan.VolumeNew):
+			return nil, v.explain(fs.ErrNotExist)
+		case v.Dir == "" && asked:
+			absent = append(absent, v.Docker)
+			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not here", name, v.Shown))
+		case v.Dir == "":
+		case asked || v.External || v.Docker == "":
+			found, chosen = found || data[name].Docker != "" && !v.External, append(chosen, v)
+		default:
+			offered = append(offered, v)
+		}
+	}
+	if len(offered) > 0 && op.acceptsOffer(ctx, offered) {
+		chosen = append(chosen, offered...)
+	}
+	if len(absent) > 0 && !found {
+		return nil, usagef("run this as root where Docker has run the project, under the same project name; or use --import VOLUME=docker:NAME",
+			"--from-docker: Docker has no volume %s here", strings.Join(absent, " or "))
+	}
+	return chosen, nil
+}
+
+// locate sets Dir, unless there are no data. source is that of --import, if any.
+func (v volumeImport) locate(ctx context.Context, source string) volumeImport {
+	if name, ok := strings.CutPrefix(source, dockerPrefix); ok || source == "" && v.Docker != "" {
+		return v.inDocker(ctx, cmp.Or(name, v.Docker))
+	}
+	if path, _ := filepath.Abs(source); source != "" && path != v.Dir {
+		v.Data = compose.Data{Dir: path, Shown: source, ForUser: v.ForUser}
+	}
+	return v
+}
+
+// acceptsOffer needs a person: on a laptop, Docker's volumes have the data of tests.
+func (op *operation) acceptsOffer(ctx context.Context, offered []volumeImport) bool {
+	var names []string
+	for _, v := range offered {
+		names = append(names, v.Docker)
+	}
+	offer := "Docker has data of this project here, in " + strings.Join(names, ", ")
+	if op.yes || op.dryRun {
+		op.notes = append(op.notes, offer+". Without --from-docker they are not copied")
+		return false
+	}
+	return op.confirm(ctx, offer+". Begin with a copy of them?") == nil
+}
+
+func (op *operation) surveyImport(ctx context.Context, v *volumeImport) (err error) {
+	if users := compose.DockerUsers(ctx, cmp.Or(v.Docker, v.Dir)); len(users) > 0 {
+		return fmt.Errorf("%w: Docker runs %s", intake.ErrInUse, strings.Join(users, ", "))
+	}
+	source := intake.Source{Path: v.Dir, ForUser: v.ForUser}
+	if v.Omissions != nil {
+		o, err := v.Omissions()
+		if err != nil {
+			return err
+		}
+		if source.Skip = o.Skips; len(o.Private) > 0 {
+			text, hint := o.Warning(v.Shown)
+			op.notes = append(op.notes, text+". "+hint)
+		}
+	}
+	if v.survey, err = source.Survey(ctx); err != nil || v.survey.Bytes > 0 || v.Docker == "" {
+		return err
+	}
+	const elsewhere = "Its data may be on a file system that Docker mounts only for a container, or in an anonymous volume below it"
+	if v.External {
+		return &api.Error{Code: api.CodeConflict, Message: "it is empty", Hint: fmt.Sprintf("%s. Name their directory, or an empty one: --import %s=PATH.", elsewhere, v.service)}
+	}
+	op.notes = append(op.notes, v.Shown+" is empty. "+elsewhere)
+	return nil
+}
+
+func (v volumeImport) explain(err error) error {
+	e := &api.Error{Code: api.CodeFailed, Message: err.Error()}
+	switch {
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.As(err, &e):
+	case errors.Is(err, intake.ErrInUse):
+		e.Code, e.Hint = api.CodeConflict, "Stop what uses it, as with docker compose stop, and deploy again."
+	case errors.Is(err, intake.ErrOwner):
+		e.Hint = "If rootless containers wrote it, run this command under rootlesskit or podman unshare."
+	case errors.Is(err, fs.ErrPermission):
+		e.Hint = "Run this one deploy as root."
+	case errors.Is(err, fs.ErrNotExist):
+		e.Code, e.Message = api.CodeNotFound, "it is not on this machine"
+		e.Hint = fmt.Sprintf("Deploy as root where it is, or name a directory or a tar archive: --import %s=PATH.", v.service)
+	}
+	return &api.Error{Code: e.Code, Message: fmt.Sprintf("import %s: %s", v.Shown, e.Message), Hint: e.Hint}
+}

@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/isonomia-mesh/isonomia/cli/progress"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	// importTries is how often an upload is taken up again without getting further.
+	importTries = 30
+	importPause = 2 * time.Second
+)
+
+// sendImport returns the id of the snapshot.
+func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, error) {
+	var read atomic.Int64
+	show := progress.Lines(op.talk(), 0)
+	defer showProgress(ctx, show, func(context.Context) string {
+		return fmt.Sprintf("%s: %s of %s", v.service, byteSize(read.Load()), byteSize(max(read.Load(), v.survey.Bytes)))
+	})()
+	req := api.ImportRequest{System: op.req.System, Service: v.service, Source: v.survey.Fingerprint, Room: v.survey.Room}
+	for tries, furthest := 1, int64(0); ; tries++ {
+		at, err := op.client.BeginImport(ctx, req)
+		if at.Received > furthest {
+			tries, furthest = 1, at.Received
+			show.Line("Going on after the " + byteSize(at.Received) + " that the node has.")
+		}
+		if err == nil && at.Snapshot == "" {
+			read.Store(0)
+			at, err = op.sendRest(ctx, req, v, &importTail{from: at.Received, read: &read})
+		}
+		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == importTries {
+			return at.Snapshot, err
+		}
+		wait.For(ctx, importPause)
+	}
+}
+
+func (op *operation) sendRest(ctx context.Context, req api.ImportRequest, v volumeImport, tail *importTail) (api.Import, error) {
+	body, w := io.Pipe()
+	compressed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return api.Import{}, err
+	}
+	tail.to = compressed
+	written := make(chan error, 1)
+	go func() {
+		err := v.survey.WriteTar(ctx, tail)
+		if err == nil {
+			err = compressed.Close()
+		}
+		w.CloseWithError(err)
+		written <- err
+	}()
+	at, err := op.client.SendImport(ctx, req, tail.from, body)
+	body.Close()
+	if ofSource := <-written; ofSource != nil && !errors.Is(ofSource, io.ErrClosedPipe) {
+		return api.Import{}, ofSource
+	}
+	return at, err
+}
+
+// importTail passes on an archive from an offset.
+type importTail struct {
+	to   io.Writer
+	from int64
+	read *atomic.Int64
+}
+
+func (t *importTail) Write(b []byte) (int, error) {
+	known := min(max(t.from-t.read.Load(), 0), int64(len(b)))
+	t.read.Add(int64(len(b)))
+	_, err := t.to.Write(b[known:])
+	return len(b), err
+}

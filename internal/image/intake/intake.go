@@ -1,0 +1,108 @@
+// Package intake reads existing data, a directory or a tar archive, for the import into a volume. It changes nothing and
+// follows no link below its source. An unchanged source always gives the same bytes, so an upload can resume at any offset.
+package intake
+
+import (
+	"archive/tar"
+	"bufio"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+)
+
+var (
+	// ErrInUse means that a copy of the source would not be of one moment.
+	ErrInUse = errors.New("it is being written")
+	// ErrOwner means that no container could have the owner of a file.
+	ErrOwner = errors.New("the ids of a container end at 65535")
+)
+
+// Source is a directory, or a tar archive with or without gzip.
+type Source struct {
+	Path string
+	Skip func(rel string, isDir bool) bool // optional
+	// ForUser says that a writer does not start as root. It could not use the deploying user's own files, and so gets them.
+	ForUser bool
+}
+
+// Survey is a source at one moment.
+type Survey struct {
+	Bytes       int64
+	Room        int64  // bytes on disk
+	Fingerprint string // changes with any entry
+
+	source             Source
+	isArchive, unowned bool
+}
+
+// Survey looks at all entries, and reads no file.
+func (s Source) Survey(ctx context.Context) (Survey, error) {
+	v, sum, writers := Survey{source: s}, sha256.New(), openForWriting()
+	allOwn, beyond := true, error(nil)
+	err := s.walk(ctx, func(e entry) error {
+		h := e.header
+		if program, open := writers[e.file]; open {
+			return fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
+		}
+		if max(h.Uid, h.Gid) >= volumes.IDs {
+			beyond = fmt.Errorf("%q belongs to %d:%d, and %w", h.Name, h.Uid, h.Gid, ErrOwner)
+		}
+		allOwn, v.isArchive = allOwn && h.Uid == os.Getuid(), e.dir == nil
+		v.Bytes, v.Room = v.Bytes+h.Size, v.Room+min(h.Size, e.room)
+		_, err := fmt.Fprintf(sum, "%q %q %v\n", h.Name, h.Linkname, []any{h.Typeflag, h.Mode, h.Uid, h.Gid, h.Size, h.ModTime.UnixNano(), e.changed})
+		return err
+	})
+	if v.unowned = !hasOwners || allOwn && (s.ForUser || beyond != nil); err == nil && !v.unowned && !v.isArchive {
+		err = beyond
+	}
+	fmt.Fprint(sum, v.unowned)
+	v.Fingerprint = fmt.Sprintf("%.10x", sum.Sum(nil))
+	return v, err
+}
+
+// WriteTar writes the surveyed data. If a directory has changed since, its archive gets no end mark.
+func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
+	if v.isArchive {
+		return copyArchive(w, v.source.Path)
+	}
+	out := tar.NewWriter(w)
+	err := v.source.walk(ctx, func(e entry) error {
+		if v.unowned {
+			e.header.Uid, e.header.Gid = volumes.Unowned, volumes.Unowned
+		}
+		return e.write(out)
+	})
+	if err != nil {
+		return err
+	}
+	if now, err := v.source.Survey(ctx); err != nil {
+		return err
+	} else if now.Fingerprint != v.Fingerprint {
+		return fmt.Errorf("%w: it has changed during the copy", ErrInUse)
+	}
+	return out.Close()
+}
+
+func copyArchive(w io.Writer, name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	const gzipMagic = "\x1f\x8b"
+	buffered := bufio.NewReader(f)
+	var plain io.Reader = buffered
+	if head, _ := buffered.Peek(len(gzipMagic)); string(head) == gzipMagic {
+		if plain, err = gzip.NewReader(buffered); err != nil {
+			return err
+		}
+	}
+	_, err = io.Copy(w, plain)
+	return err
+}

@@ -1,0 +1,67 @@
+package intake
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+const hasOwners = true
+
+func modeOf(h *tar.Header) int64 { return h.Mode }
+
+func inodeOf(info fs.FileInfo) inode {
+	const blockSize = 512
+	st := info.Sys().(*syscall.Stat_t)
+	return inode{file: fileID{st.Dev, st.Ino}, changed: st.Ctim.Nano(), room: st.Blocks * blockSize, linked: st.Nlink > 1}
+}
+
+// openForWriting names a writer of each regular file that has one. An idle database changes nothing, but shows here.
+// Only root sees the processes of others.
+func openForWriting() map[fileID]string {
+	writers := map[fileID]string{}
+	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*")
+	for _, fd := range descriptors {
+		if link, err := os.Lstat(fd); err != nil || link.Mode()&0o200 == 0 {
+			continue
+		}
+		var st unix.Statx_t // from the cache, since a file server may hang
+		if unix.Statx(unix.AT_FDCWD, fd, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
+			process := filepath.Dir(filepath.Dir(fd))
+			name, _ := os.ReadFile(filepath.Join(process, "comm")) // it may have ended
+			writers[fileID{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}] = fmt.Sprintf("%s (process %s)", bytes.TrimSpace(name), filepath.Base(process))
+		}
+	}
+	return writers
+}
+
+// userAttributes returns the extended attributes user.* as PAX records.
+func userAttributes(f *os.File) (map[string]string, error) {
+	const mostBytes = 64 << 10 // of a list or a value, in Linux
+	fd := int(f.Fd())
+	if size, err := unix.Flistxattr(fd, nil); size == 0 || errors.Is(err, unix.ENOTSUP) {
+		return nil, nil
+	}
+	buffer, records := make([]byte, mostBytes), map[string]string{}
+	size, err := unix.Flistxattr(fd, buffer)
+	if err != nil {
+		return nil, err
+	}
+	for name := range strings.SplitSeq(string(buffer[:size]), "\x00") {
+		if strings.HasPrefix(name, "user.") {
+			if size, err = unix.Fgetxattr(fd, name, buffer); err != nil {
+				return nil, err
+			}
+			records["SCHILY.xattr."+name] = string(buffer[:size])
+		}
+	}
+	return records, nil
+}

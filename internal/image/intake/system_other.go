@@ -1,0 +1,24 @@
+//go:build !linux
+
+package intake
+
+import (
+	"archive/tar"
+	"io/fs"
+	"os"
+	"runtime"
+)
+
+// hasOwners is false because containers run in a virtual machine here, and see other owners than the disk has.
+const hasOwners = false
+
+func modeOf(h *tar.Header) int64 {
+	if runtime.GOOS == "windows" { // any file may be a program
+		return 0o755
+	}
+	return h.Mode
+}
+
+func inodeOf(info fs.FileInfo) inode                     { return inode{room: info.Size()} }
+func openForWriting() map[fileID]string                  { return nil }
+func userAttributes(*os.File) (map[string]string, error) { return nil, nil }

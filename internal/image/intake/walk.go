@@ -1,0 +1,148 @@
+package intake
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+type fileID struct{ device, inode uint64 }
+
+// inode is what a file's header does not say. It is zero where the system does not tell.
+type inode struct {
+	file          fileID
+	changed, room int64
+	linked        bool
+}
+
+// entry is one name in a source.
+type entry struct {
+	inode
+	header *tar.Header
+	dir    *os.Root // nil for a source that is a file
+	name   string   // in dir
+}
+
+// numericOwners keeps archive/tar from looking up names.
+type numericOwners struct{ fs.FileInfo }
+
+func (numericOwners) Uname() (string, error) { return "", nil }
+func (numericOwners) Gname() (string, error) { return "", nil }
+
+type walker struct {
+	Source
+	visit func(entry) error
+	first map[fileID]string // the paths of files with several names
+}
+
+// walk visits the entries in the order of their names, without sockets and devices.
+func (s Source) walk(ctx context.Context, visit func(entry) error) error {
+	w := walker{s, visit, map[fileID]string{}}
+	info, err := os.Stat(s.Path)
+	switch {
+	case err != nil:
+		return err
+	case info.Mode().IsRegular():
+		return w.one(entry{name: info.Name()}, info.Name(), info)
+	case !info.IsDir():
+		return errors.New("it is neither a directory nor a file")
+	}
+	top, err := os.OpenRoot(s.Path)
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	if err = w.tree(ctx, top, ".", "."); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", ErrInUse, err)
+	}
+	return err
+}
+
+func (w walker) tree(ctx context.Context, parent *os.Root, name, rel string) error {
+	info, err := parent.Lstat(name)
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return err
+	}
+	if skipped := w.Skip != nil && rel != "." && w.Skip(rel, info.IsDir()); skipped || info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0 {
+		return nil
+	}
+	if err := w.one(entry{dir: parent, name: name}, rel, info); err != nil || !info.IsDir() {
+		return err
+	}
+	dir, err := parent.OpenRoot(name)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	names, err := namesIn(dir)
+	for _, child := range names {
+		if err := w.tree(ctx, dir, child, path.Join(rel, child)); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func namesIn(dir *os.Root) ([]string, error) {
+	f, err := dir.Open(".")
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	names, err := f.Readdirnames(0)
+	slices.Sort(names)
+	return names, err
+}
+
+func (w walker) one(e entry, rel string, info fs.FileInfo) (err error) {
+	target := ""
+	if info.Mode()&fs.ModeSymlink != 0 {
+		if target, err = e.dir.Readlink(e.name); err != nil {
+			return err
+		}
+	}
+	h, err := tar.FileInfoHeader(numericOwners{info}, filepath.ToSlash(target))
+	if err != nil {
+		return fmt.Errorf("%s: %w", rel, err)
+	}
+	// Reading changes the time of access, so that stays out.
+	h = &tar.Header{Format: tar.FormatPAX, Typeflag: h.Typeflag, Name: rel, Linkname: h.Linkname, Size: h.Size, Mode: modeOf(h), Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime}
+	e.header, e.inode = h, inodeOf(info)
+	if first, again := w.first[e.file]; again {
+		h.Typeflag, h.Linkname, h.Size = tar.TypeLink, first, 0
+	} else if e.linked && h.Typeflag == tar.TypeReg {
+		w.first[e.file] = rel
+	}
+	return w.visit(e)
+}
+
+func (e entry) write(out *tar.Writer) error {
+	h := e.header
+	if h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeDir {
+		return out.WriteHeader(h)
+	}
+	f, err := e.dir.OpenFile(e.name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if h.PAXRecords, err = userAttributes(f); err != nil {
+		return fmt.Errorf("read the attributes of %s: %w", h.Name, err)
+	}
+	if err := out.WriteHeader(h); err != nil {
+		return err
+	}
+	if _, err = io.CopyN(out, f, h.Size); errors.Is(err, io.EOF) {
+		return fmt.Errorf("%w: %s has shrunk", ErrInUse, h.Name)
+	}
+	return err
+}

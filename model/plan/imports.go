@@ -1,0 +1,107 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Standing says what a cluster has of a shared volume.
+type Standing string
+
+// Standings.
+const (
+	VolumeNew      Standing = ""
+	VolumeTried    Standing = "tried" // only deploys that failed have used its data
+	VolumeKept     Standing = "kept"  // it was undeployed
+	VolumeDeployed Standing = "deployed"
+)
+
+// ComingImport stands for the snapshot of data that are not sent yet. Apply refuses it.
+const ComingImport = "coming"
+
+// VolumeStandings returns those of a system's volumes that are not new, by service.
+func VolumeStandings(s *state.State, system string) map[string]Standing {
+	all := map[string]Standing{}
+	for r := range s.SystemRefs(system) {
+		if r.Spec.Type == types.Volume && !r.Obsolete {
+			all[r.Service] = VolumeDeployed
+		}
+	}
+	for key := range s.Custody.Prefix(system + "/") {
+		switch _, service, container := state.SplitCustodyKey(key); {
+		case container != types.Volume || all[service] == VolumeDeployed:
+		case wasOnlyTried(s, system, key):
+			all[service] = VolumeTried
+		default:
+			all[service] = VolumeKept
+		}
+	}
+	return all
+}
+
+// wasOnlyTried is false where the history does not reach back to the beginning of the data.
+func wasOnlyTried(s *state.State, system, component string) bool {
+	began := uint64(1)
+	_, _ = fmt.Sscanf(s.Custody.At(component).Timeline, importTimeline, &began) // else they are as old as the system
+	tried := false
+	for number := s.Systems.At(system).Generation; number >= began; number-- {
+		g, kept := s.Generation(system, number)
+		in, _ := s.Intent(system, g.Intent)
+		failed := in.Kind == state.KindDeploy && (in.Outcome == state.RolledBack || in.Outcome == state.Aborted)
+		uses := slices.ContainsFunc(g.Added, func(key string) bool { return s.Specs.At(key).CustodyKey() == component })
+		if !kept || uses && !failed || number == began && in.Kind != state.KindDeploy { // a recovery brings older data
+			return false
+		}
+		tried = tried || uses
+	}
+	return tried
+}
+
+// importTimeline is the format of the timeline that begins with an import, in a generation.
+const importTimeline = "import %d"
+
+// ImportReturns lets volumes of a model begin with snapshots, whose ids are by service.
+func ImportReturns(s *state.State, system string, m *config.Model, imports map[string]string) (returns []state.Return, err error) {
+	for _, name := range state.SortedKeys(imports) {
+		_, deployed := wantedOf(s, system, name)
+		_, kept := s.SnapshotByID(state.CustodyKey(system, name, types.Volume), imports[name])
+		switch volume := m.Service(name); {
+		case volume == nil || volume.Type != types.Volume || !isManaged(volume):
+			return nil, fmt.Errorf("%.80q is no volume of this model", name)
+		case deployed:
+			return nil, fmt.Errorf("%s is deployed, and no import replaces data that are in use", name)
+		case !kept && imports[name] != ComingImport:
+			return nil, fmt.Errorf("the import for %s is gone", name)
+		}
+		returns = append(returns, state.Return{Service: name, Container: types.Volume, Snapshot: imports[name],
+			Timeline: fmt.Sprintf(importTimeline, s.Systems.At(system).Generation+1)})
+	}
+	return returns, nil
+}
+
+// describeBeginning says with which data a service starts that is not deployed now.
+func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
+	held, kept := s.Custody.Get(r.CustodyKey())
+	isImport := r.Spec.Timeline == fmt.Sprintf(importTimeline, p.Base+1)
+	returns := slices.ContainsFunc(p.Returns, func(x state.Return) bool { return x.Service == r.Service && x.Snapshot != "" })
+	switch {
+	case isImport && kept:
+		return "it begins with the imported data; those that it had are kept as a snapshot"
+	case isImport:
+		return "it begins with the imported data"
+	case returns:
+		return describeReturn(s, r, p.Returns)
+	case !r.Managed || !kept:
+		return "it is new"
+	}
+	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
+		return fmt.Sprintf("it goes on with its snapshot %d, of %s", snap.Generation, snap.At.Format(time.RFC3339))
+	}
+	return "it goes on with the data that it has on " + s.NodeName(held.Node)
+}

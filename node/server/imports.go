@@ -1,0 +1,122 @@
+package server
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/resumable"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
+)
+
+// An import makes a snapshot for a volume that need not be deployed. A deploy then names it in PlanRequest.Imports.
+
+const (
+	importWindow   = 8 << 20 // of zstd, in bytes
+	memoryPerEntry = 1 << 10 // an import holds all names in memory
+	maxImport      = 1 << 50 // bytes, with the holes of sparse files
+)
+
+var importSource = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
+
+func (n *Server) getVolumes(r *http.Request) (any, error) {
+	s, _, err := n.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	out := api.Volumes{Standings: map[string]string{}}
+	for service, standing := range plan.VolumeStandings(s, systemOf(r.URL.Query().Get("system"))) {
+		out.Standings[service] = string(standing)
+	}
+	return out, nil
+}
+
+func (n *Server) postImport(r *http.Request) (any, error) {
+	req, err := decode[api.ImportRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	s := n.fsm.State()
+	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: types.Volume, Type: types.Volume, Why: "imported " + req.Source}
+	switch {
+	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSource.MatchString(req.Source):
+		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
+	case s.Version < state.NodePathsVersion:
+		return nil, &api.Error{Code: api.CodeConflict, Message: "not all nodes support imports yet", Hint: "Upgrade them: isonomia members shows their versions."}
+	}
+	if u := n.imports.Find(snap.CustodyKey(), req.Source); u != nil {
+		return api.Import{Received: u.Received()}, nil
+	}
+	if done, ok := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return x.Why == snap.Why && !x.Bad() && state.HeldByOther(s, x, "") }); ok {
+		return api.Import{Snapshot: done.ID}, nil
+	}
+	if err := disk.WithinBudget(n.cfg.Store.Dir(), req.Room); err != nil {
+		return nil, n.importError(err)
+	}
+	return api.Import{}, n.importError(n.imports.Begin(snap.CustodyKey(), req.Source, func(ctx context.Context, from io.Reader) (string, error) {
+		return n.storeImport(ctx, snap, from)
+	}))
+}
+
+func (n *Server) putImport(r *http.Request) (any, error) {
+	q := r.URL.Query()
+	offset, err := strconv.ParseInt(q.Get("offset"), 10, 64)
+	if err != nil || offset < 0 {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
+	}
+	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), types.Volume), q.Get("source"))
+	if u == nil {
+		return nil, n.importError(resumable.ErrBroken)
+	}
+	rest, err := zstd.NewReader(r.Body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(importWindow))
+	if err != nil {
+		return nil, err
+	}
+	defer rest.Close()
+	id, err := u.Finish(offset, rest)
+	return api.Import{Received: u.Received(), Snapshot: id}, n.importError(err)
+}
+
+// storeImport completes snap from an archive, and adds it to the catalogue.
+func (n *Server) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
+	entries := uint64(confine.AvailableMemory() / memoryPerEntry)
+	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImport}}
+	n.cfg.States.UseKey(n.fsm.State())
+	if snap, err = n.cfg.States.Import(ctx, snap, from, opts); err != nil {
+		return "", err
+	}
+	snap.Node, snap.At = n.id.ID, time.Now().UTC()
+	snap, _, err = n.cfg.Agent.Catalogue.Add(ctx, snap, true)
+	return snap.ID, err
+}
+
+func (n *Server) importError(err error) error {
+	switch {
+	case errors.Is(err, resumable.ErrBroken):
+		return &api.Error{Code: api.CodeStale, Message: err.Error(), Hint: "Run the command again."}
+	case disk.IsFull(err):
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data do not fit on %s: %v", n.cfg.Name, err),
+			Hint: "Free some room, as isonomia df shows, or mount the data as a path of the node."}
+	case errors.Is(err, tar.ErrHeader), errors.Is(err, io.ErrUnexpectedEOF):
+		return &api.Error{Code: api.CodeUsage, Message: "it is no tar archive, or only a part of one"}
+	case errors.Is(err, snapshotstore.ErrTar), errors.As(err, new(*snapshotstore.EntryError)):
+		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
+	}
+	return err
+}
