@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -115,4 +116,48 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 	}
 	restores(1001, "postgres", "--at", at)
 	restores(1000, fmt.Sprint("db@", dump.Generation))
+}
+
+const otherDatabases = `
+service "mariadb" {
+  type = "process"
+  port "sql" {}
+  run {` + mysqlServer + `
+    env = { HOST = self.host, PORT = self.port.sql }
+  }
+}
+service "my" {
+  type       = "mysql-database"
+  package    = "./my"
+  depends_on = ["mariadb"]
+  settings   = { mysqlSocket = "/tmp/server/s" }
+}
+service "lite" {
+  type    = "sqlite-database"
+  package = "./lite"
+}`
+
+//soak:store
+func TestOtherDatabasesOnATightDisk(t *testing.T) {
+	soak.Only(t)
+	needs(t, "/usr/sbin/mariadbd")
+	n := real(t, 1, WithDisk(databaseDisk)).Node(0)
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": otherDatabases,
+		"my/1.sql":   fmt.Sprintf("CREATE TABLE scan AS SELECT seq, RANDOM_BYTES(1024) AS image FROM seq_1_to_%d;", scanBytes>>10),
+		"lite/1.sql": fmt.Sprintf("CREATE TABLE scan AS SELECT randomblob(%d) AS image;", scanBytes)}, nil)))
+	ask := func(sql string) Result {
+		return n.Exec(t.Context(), "/usr/bin/mariadb", "--no-defaults", "-S", "/tmp/server/s", "-N", "my", "-e", sql)
+	}
+	sum := ask("CHECKSUM TABLE scan")
+	says(t, sum, 0, "my.scan")
+	leaveFree(t, n, 10)
+	says(t, cli(t, n, "snapshot", "lite"), 1, "does not fit", "isonomia df")
+	says(t, cli(t, n, "snapshot", "my"), 1, "a remote on another disk")
+
+	(&photoSite{t: t, n: n}).addBucket(n)
+	dump := streamedSnapshot(t, n, "my")
+	leaveFree(t, n, 100)
+	deployed(t, ask("TRUNCATE scan"))
+	deployed(t, cli(t, n, "restore", "--yes", fmt.Sprint("my@", dump.Generation)))
+	says(t, ask("CHECKSUM TABLE scan"), 0, sum.Stdout)
 }
