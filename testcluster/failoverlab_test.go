@@ -140,6 +140,9 @@ service "writer" {
 
 // failoverLab is a cluster that runs a failoverSetup.
 type failoverLab struct {
+	pin      *Node   // in the deployed model
+	suspects []*Node // on which the server has failed
+
 	*commitJournal
 	c     *Cluster
 	setup failoverSetup
@@ -181,6 +184,7 @@ func (l *failoverLab) deploy(pin *Node, args ...string) {
 }
 
 func (l *failoverLab) tryDeploy(pin *Node, args ...string) Result {
+	l.pin = pin
 	succeeded(l.t, os.WriteFile(filepath.Join(l.dir, "services.hcl"), []byte(l.setup.model(pin)), 0o644))
 	return l.c.Up()[0].DeployDir(l.dir, args...)
 }
@@ -229,7 +233,9 @@ func (l *failoverLab) inSync() error {
 		}
 		l.replicas = append(l.replicas, l.c.NodeNamed(r.Node))
 	}
-	if len(l.replicas) != l.setup.replicas {
+	// A pin takes the server back to a suspect only after ten minutes. Until then that node has one more replica.
+	pinWaits := slices.Contains(l.suspects, l.pin) && slices.Contains(l.replicas, l.pin) && len(l.replicas) == l.setup.replicas+1
+	if len(l.replicas) != l.setup.replicas && !pinWaits {
 		return fmt.Errorf("replicas: %+v", s.Replicas)
 	}
 	return nil
