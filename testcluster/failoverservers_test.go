@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -69,6 +70,7 @@ func (l *failoverLab) awaitRow(n *Node, query string) {
 // outliveServer waits for another primary. Where an earlier round has left only suspects, it does what the problem advises.
 func (r *failoverRound) outliveServer() {
 	r.t.Helper()
+	r.suspects = append(r.suspects, r.primary)
 	Await(r.t, "another primary", failoverTimeout, func() error {
 		all, err := r.replicas[0].API().Overview(r.t.Context(), true)
 		if slices.ContainsFunc(all.Problems, func(p api.Problem) bool {
@@ -113,4 +115,12 @@ func TestFailoverOnBadDisks_Long(t *testing.T) {
 		r := failoverRound{failoverLab: l, random: rand.New(rand.NewPCG(0, 0))}
 		r.run(i, name, func(r *failoverRound) { diskFaults[name](r); r.outliveServer() })
 	}
+}
+
+//soak:failovers
+func TestHeldUpReplicaFollowsTheNextPrimary(t *testing.T) {
+	soak.Only(t)
+	t.Parallel()
+	r := failoverRound{failoverLab: startFailoverLab(t, failoverSetup{nodes: 3, replicas: 2, strict: true})}
+	r.run(0, "held-up-replica", failoverFaults["held-up-replica"])
 }

@@ -67,6 +67,7 @@ type Source struct {
 
 // Replay is what a standby says of itself.
 type Replay struct {
+	HeldUp    bool // by a query
 	Streaming bool
 	Starved   bool     // it has replayed all WAL that it has
 	Paused    bool     // until its next start, as for a limit that is too low

@@ -248,12 +248,14 @@ func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 	defer cancel()
 	rows, err := l.Ask(ctx, `SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port > 0),
 		EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
-		pg_is_wal_replay_paused(), pg_last_wal_replay_lsn(), (pg_control_checkpoint()).redo_lsn`)
+		pg_is_wal_replay_paused(), pg_last_wal_replay_lsn(), (pg_control_checkpoint()).redo_lsn,
+		EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event ^@ 'RecoveryConflict'))`)
 	if err != nil {
 		return engine.Replay{}, err
 	}
 	row := rows[0]
-	return engine.Replay{Streaming: row[0] == "true", Starved: row[1] == "true", Paused: row[2] == "true", Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
+	return engine.Replay{Streaming: row[0] == "true", Starved: row[1] == "true", Paused: row[2] == "true", HeldUp: row[5] == "true",
+		Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
 }
 
 // lastCommit returns the time of the newest commit that the standby has replayed; zero if it does not say.

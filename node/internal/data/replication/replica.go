@@ -207,7 +207,9 @@ func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Ser
 	if r.port = port; err != nil {
 		r.port = 0
 	}
-	if replay.Paused { // the next start takes the primary's limits
+	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
+	cannotConnect := replay.HeldUp && !replay.Streaming && me.Status == state.Async // it connects only after it has replayed all
+	if replay.Paused || cannotConnect {                                             // the next start takes the primary's limits, and has no queries
 		return engine.Replay{}, r.stop(ctx)
 	}
 	return replay, nil
