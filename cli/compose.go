@@ -127,6 +127,7 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 // chooseTranslation keeps a deployed project's ports, networks and files as they are, until a person asks for the change.
 func (op *operation) chooseTranslation(ctx context.Context) error {
 	project, system := op.compose.project, op.req.System
+	project.Imports = true // only the name is needed, so no directory with data is walked
 	m := project.Translate(nil)
 	if m.Config == nil { // the mistakes come first
 		return nil
