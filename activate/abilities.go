@@ -182,3 +182,11 @@ type Tidier interface {
 	// Tidy deletes them.
 	Tidy(ctx context.Context, in Instance) error
 }
+
+// VolumeServer is a module whose servers can stand in for the volume of their image. Its Load also takes the files of that volume.
+type VolumeServer interface {
+	// CheckVolume returns an error if the server could not take the files in dir, which may be in use.
+	CheckVolume(ctx context.Context, in Instance, dir string) error
+	// FillVolume copies the data of a stopped server into an empty directory, as its image expects them without replicas.
+	FillVolume(stateDir, dir string) error
+}

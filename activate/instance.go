@@ -129,6 +129,8 @@ type Spec struct {
 	Steady        time.Duration // without another sign of readiness, it is ready after running this long; at least 1 s
 	// Watchdog is the longest time between two WATCHDOG=1 messages, once the program has sent one; 0: no limit.
 	Watchdog time.Duration
+	// StateAt is a path at which the program of an image also sees StateDir. It then gets no volumes.
+	StateAt string `json:",omitempty"`
 }
 
 // Health is an instance's health check. Exactly one of HTTP, TCP, Command and Notify is set.

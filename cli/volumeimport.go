@@ -17,7 +17,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -38,8 +37,8 @@ func (f *importFlags) register(cmd *cobra.Command) {
 func (f *importFlags) sources(m *config.Model) (map[string]string, error) {
 	var volumes []string
 	for _, svc := range m.Services {
-		if svc.Type == types.Volume {
-			volumes = append(volumes, svc.Name)
+		if svc.DataVolume() != "" {
+			volumes = append(volumes, svc.DataVolume())
 		}
 	}
 	all := map[string]string{}
@@ -57,6 +56,7 @@ func (f *importFlags) sources(m *config.Model) (map[string]string, error) {
 type volumeImport struct {
 	compose.Data
 	service string
+	holder  *config.Service // the volume, or the server that stands in for it
 	survey  intake.Survey
 }
 
@@ -117,7 +117,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 	var absent []string // of what --from-docker asks for
 	found := false      // a named volume, now or at an earlier deploy
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(state.SortedKeys(given), state.SortedKeys(data)...)))) {
-		v, standing := volumeImport{Data: data[name], service: name}, plan.Standing(has.Standings[name])
+		v, standing := volumeImport{Data: data[name], service: name, holder: m.VolumeHolder(name)}, plan.Standing(has.Standings[name])
 		asked := given[name] != "" || op.imports.fromDocker && v.Docker+v.Dir != ""
 		if standing == plan.VolumeDeployed && asked {
 			found, op.notes = true, append(op.notes, name+" is deployed, and keeps its data. To import anew, undeploy it first")

@@ -28,7 +28,7 @@ func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, er
 	defer showProgress(ctx, show, func(context.Context) string {
 		return fmt.Sprintf("%s: %s of %s", v.service, byteSize(read.Load()), byteSize(max(read.Load(), v.survey.Bytes)))
 	})()
-	req := api.ImportRequest{System: op.req.System, Service: v.service, Source: v.survey.Fingerprint, Room: v.survey.Room}
+	req := api.ImportRequest{System: op.req.System, Service: v.holder.Name, Server: v.holder.Replicates(), Source: v.survey.Fingerprint, Room: v.survey.Room}
 	for tries, furthest := 1, int64(0); ; tries++ {
 		at, err := op.client.BeginImport(ctx, req)
 		if at.Received > furthest {

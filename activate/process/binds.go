@@ -17,6 +17,9 @@ import (
 
 // bindsOf returns the mounts for an instance's volumes and mount blocks.
 func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
+	if in.Spec.StateAt != "" {
+		all = append(all, confine.Bind{From: in.StateDir, At: in.Spec.StateAt})
+	}
 	for _, v := range volumesOf(in, c) {
 		b := confine.Bind{From: v.dir(), At: v.At, ReadOnly: v.ReadOnly, Volume: true, Shared: v.Shared != ""}
 		if v.Subpath != "" {

@@ -32,10 +32,14 @@ const (
 
 // DatabaseOf returns the database server that an instance runs from its image, if any.
 func DatabaseOf(in activate.Instance) (database.Server, bool) {
-	l := in.Spec.Launch
-	if !l.Image || in.Type != Type {
+	if !in.Spec.Launch.Image || in.Type != Type {
 		return database.Server{}, false
 	}
+	return recognise(in)
+}
+
+func recognise(in activate.Instance) (database.Server, bool) {
+	l := in.Spec.Launch
 	filled, c, err := asImageSays(in)
 	if err != nil { // it is not here yet, or the start reports the error
 		return database.Server{}, false

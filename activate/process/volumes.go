@@ -28,6 +28,9 @@ type volume struct {
 }
 
 func volumesOf(in activate.Instance, c image.Config) (all []volume) {
+	if in.Spec.StateAt != "" {
+		return nil
+	}
 	dir := volumes.StateDir(in.StateDir)
 	for _, b := range volumes.Locate(volumes.Of(in.Spec.Launch, c.Volumes), dir.Exists) {
 		all = append(all, volume{b, firststart.Volume{In: dir.Holder(b), Own: b.Own}})

@@ -11,7 +11,7 @@ import (
 
 // volumeNotes warns of data that no snapshot has, and of a state block that has no data.
 func volumeNotes(svc *config.Service, said image.Config) []string {
-	if svc.Run == nil {
+	if svc.Run == nil || svc.Replicates() {
 		return nil
 	}
 	var own []string

@@ -110,8 +110,11 @@ func strengthens(name, value, owned string) bool {
 
 // settings returns the defaults, overridden by the model's settings, then by the owned ones, then by those of the server's role.
 func (s Server) settings(role Settings) (Settings, error) {
-	all, owned := defaults(s.In.Spec.Needs), s.owned()
-	for written, value := range s.In.Settings {
+	all, given, owned := defaults(s.In.Spec.Needs), s.In.Settings, s.owned()
+	if s.image != nil {
+		all, given, owned = Settings{}, s.image.settings, s.ownedInImage()
+	}
+	for written, value := range given {
 		switch name := strings.ToLower(written); {
 		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // the module's own
 		case !settingName.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
@@ -136,13 +139,18 @@ func (s Server) WriteConfig(role Settings) error {
 	if err == nil {
 		err = s.MakeDirs()
 	}
+	access, inherited := s.access(), ""
+	if err == nil && s.image != nil {
+		inherited = s.inheritedConfig()
+		access, err = s.inheritedAccess()
+	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.WriteConf(accessFile, s.access()), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
+	if err := errors.Join(s.WriteConf(accessFile, access), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
 		return err
 	}
-	return s.WriteConf(configFile, all.String()+Settings{"include": commitsFile}.String())
+	return s.WriteConf(configFile, inherited+all.String()+Settings{"include": commitsFile}.String())
 }
 
 // forbidAlterSystem makes ALTER SYSTEM fail: it would override the commit rule, and on one node only. Before version 17 there is

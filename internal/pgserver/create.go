@@ -24,12 +24,19 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		err = m.Made(in)
 	}
 	if err == nil {
-		err = s.Replace(func(fresh Server) error { return fresh.initdb(ctx) })
+		err = s.Replace(func(fresh Server) error { return m.initialise(ctx, fresh) })
 	}
 	if err != nil {
 		return fmt.Errorf("create the data of %q: %w", in.Service, s.explainFull(err))
 	}
 	return nil
+}
+
+func (m *Module) initialise(ctx context.Context, fresh Server) error {
+	if fresh.image != nil {
+		return m.runEntryPoint(ctx, fresh)
+	}
+	return fresh.initdb(ctx)
 }
 
 // initdb fills an empty PGDATA. Texts sort by code point, so indexes are valid with every node's C library.

@@ -18,6 +18,9 @@ const checkAgain = time.Second
 // Check implements activate.HealthChecker. It fails only if the server takes no connection, or refuses every session, for the whole
 // timeout. A restart would not help one that is full, slow or locked, and would begin a recovery anew.
 func (m *Module) Check(ctx context.Context, in activate.Instance) error {
+	if h := in.Spec.Health; h != nil && len(h.Command) > 0 { // a drill's verify, in an image
+		return m.run.Check(ctx, in)
+	}
 	l, timeout := Layout(in.StateDir), pingTimeout
 	if h := in.Spec.Health; h != nil && h.Timeout > 0 {
 		timeout = h.Timeout

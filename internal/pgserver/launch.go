@@ -45,6 +45,9 @@ func (s Server) Process() activate.Instance {
 	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, "postgres")}, s.arguments()
 	in.StateDir, in.Spec.Dir, in.Spec.Health = s.Data(), "/", nil
 	in.Spec.Launch.StopSignal, in.Spec.Launch.Supervision.NotifyAccess = fastShutdown, state.NotifyNone
+	if s.image != nil {
+		in.Spec.Launch.Bare, in.Spec.StateAt = true, s.image.DataDir
+	}
 	return in
 }
 
@@ -193,8 +196,8 @@ func recoveryProgress(postmaster int) string {
 }
 
 // RunPrivately runs the server without a port as a child of the agent, calls use once it answers, and shuts it down cleanly.
-// It is for work on data that no client may see. The server sees its own directory, and may read the others.
-func (s Server) RunPrivately(ctx context.Context, role Settings, use func(context.Context) error, others ...string) error {
+// It is for work on data that no client may see.
+func (s Server) RunPrivately(ctx context.Context, role Settings, use func(context.Context) error) error {
 	private := Settings{"listen_addresses": "", "ssl": "off", "archive_mode": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off", "log_checkpoints": "off",
 		"dynamic_shared_memory_type": "mmap"} // a view has no /dev/shm
 	maps.Copy(private, role)
@@ -202,7 +205,6 @@ func (s Server) RunPrivately(ctx context.Context, role Settings, use func(contex
 		return err
 	}
 	c := s.Command("postgres", append(s.arguments(), "--synchronous_standby_names=")...)
-	c.View.Read = others
 	alive, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	using, stop := context.WithCancelCause(ctx)

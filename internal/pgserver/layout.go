@@ -138,7 +138,10 @@ func (s Server) MakeDirs() error {
 	if err != nil || s.Owner == nil {
 		return err
 	}
-	return errors.Join(os.Chown(s.Conf(""), 0, s.Owner.GID),
+	if s.image != nil {
+		err = s.WriteConf(placeFile, s.image.place)
+	}
+	return errors.Join(err, os.Chown(s.Conf(""), 0, s.Owner.GID),
 		s.WriteConf(passwdFile, fmt.Sprintf("%s:x:%d:%d::/nonexistent:/bin/sh\n", pglocal.Superuser, s.Owner.UID, s.Owner.GID)))
 }
 

@@ -45,6 +45,9 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	}
 	if err = m.Made(in); err == nil {
 		err = s.Replace(func(fresh Server) error {
+			if s.image != nil && firstFileBeside(p.Dir, "") == "" { // a volume that was never filled
+				return m.runEntryPoint(ctx, fresh)
+			}
 			_, err := fresh.restore(ctx, p)
 			return err
 		})
@@ -94,9 +97,18 @@ func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payloa
 
 // restore makes a payload the data of s, which has none, and leaves them shut down. It returns s with the programs of their version.
 func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error) {
-	if err := s.takeFiles(p.Dir); err != nil {
+	dir, err := s.dataIn(p.Dir)
+	if err == nil {
+		err = s.takeFiles(dir)
+	}
+	if err != nil {
 		return s, err
 	}
+	return s.recoverData(ctx, p.Facts == nil)
+}
+
+// recoverData is restore for files that are in place. foreign says that no server of Isonomia has written them.
+func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 	major, err := s.DataMajor()
 	if err != nil {
 		return s, fmt.Errorf("the snapshot is no data directory of PostgreSQL: %w", err)
@@ -111,8 +123,13 @@ func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error)
 	if err != nil {
 		return s, err
 	}
-	if p.Facts == nil {
+	if foreign && s.image == nil {
 		r.statements += disarm
+	} else if foreign {
+		r.statements += ensureSuperuser
+		if err := s.keepAltered(); err != nil {
+			return s, err
+		}
 	}
 	if err := s.replay(ctx, r); err != nil {
 		return s, err

@@ -1,4 +1,4 @@
-// Package pgserver is the module postgresql: a PostgreSQL server from the node's own programs, with its standbys and its archive.
+// Package pgserver is the module postgresql: a PostgreSQL server from the node's own programs or an image's, with its standbys and its archive.
 package pgserver
 
 import (
@@ -29,8 +29,8 @@ type Module struct {
 	run *process.Module
 	log *slog.Logger
 
-	standbys, copies *process.Module
-	surveys          sync.Map // the last survey, by state directory
+	standbys, copies, setups *process.Module
+	surveys                  sync.Map // the last survey, by state directory
 }
 
 var _ interface {
@@ -46,7 +46,7 @@ var _ interface {
 // New makes the module. Its marks are in dir; servers run under k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log,
-		standbys: process.NewFor(standbyModule, k, log), copies: process.NewFor(copyModule, k, log)}
+		standbys: process.NewFor(standbyModule, k, log), copies: process.NewFor(copyModule, k, log), setups: process.NewFor(setupModule, k, log)}
 }
 
 // Observe returns the primaries on this node.
@@ -62,6 +62,9 @@ func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, er
 
 // Shell returns the command for psql as the superuser. Its commits wait for the replicas, like any client's.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
+	if in.Spec.Launch.Image { // its users expect what they had without replicas
+		return runner.Command{Program: "sh"}, nil
+	}
 	s, err := Open(context.Background(), in)
 	if err != nil {
 		return runner.Command{}, err

@@ -1,6 +1,7 @@
 package pgserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	}
 	s, err := Open(ctx, in)
 	if err == nil {
-		err = errors.Join(s.checkSettings(ctx), s.checkUpgrade(ctx))
+		err = cmp.Or(s.checkImage(), errors.Join(s.checkSettings(ctx), s.checkUpgrade(ctx)))
 	}
 	if err != nil {
 		return fmt.Errorf("postgresql %q: %w", in.Service, err)

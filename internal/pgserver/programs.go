@@ -88,10 +88,18 @@ func programsIn(ctx context.Context, dir string) (Programs, error) {
 	if err != nil {
 		return Programs{}, err
 	}
+	p, err := parseRelease(dir, said)
+	if err == nil {
+		askedPrograms.Store(dir, asked{p, file})
+	}
+	return p, err
+}
+
+// parseRelease reads what the postgres in dir prints for --version.
+func parseRelease(dir, said string) (Programs, error) {
 	p := Programs{Bin: dir, Major: pglocal.Major(said), Release: types.FindVersion(said)}
 	if p.Major < types.OldestPostgreSQL {
-		return Programs{}, fmt.Errorf("%s is older than version %d", program, types.OldestPostgreSQL)
+		return Programs{}, fmt.Errorf("%s is older than version %d", filepath.Join(dir, "postgres"), types.OldestPostgreSQL)
 	}
-	askedPrograms.Store(dir, asked{p, file})
 	return p, nil
 }

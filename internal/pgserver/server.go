@@ -22,6 +22,8 @@ type Server struct {
 	Programs
 	Owner *statedir.Owner // nil: the agent, which is not root
 	In    activate.Instance
+
+	image *image // nil: the programs are the node's
 }
 
 // Open returns an instance's server, with the programs of the version that the instance asks for. It changes nothing.
@@ -35,6 +37,9 @@ func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 	if err != nil {
 		return s, err
 	}
+	if in.Spec.Launch.Image {
+		return s.withImage(ctx)
+	}
 	major := pglocal.Major(types.PostgreSQLVersion.In(in.Settings))
 	if major == 0 {
 		major, _ = s.DataMajor() // without data, any version will do
@@ -44,6 +49,9 @@ func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 
 // WithMajor returns s with the programs of another major version. Those that ran the data last count, too.
 func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) {
+	if s.image != nil {
+		return s, s.checkImageOpens(major)
+	}
 	if s.Programs, err = FindPrograms(ctx, types.PostgreSQLPrograms.In(s.In.Settings), major); err != nil && major != 0 {
 		last, _ := os.ReadFile(s.Conf(programsFile)) // absent before the first start
 		if p, lastErr := FindPrograms(ctx, string(last), major); lastErr == nil {
@@ -53,12 +61,27 @@ func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) 
 	return s, err
 }
 
+// program returns the path of one of PostgreSQL's programs.
+func (s Server) program(name string) string {
+	if s.image != nil {
+		if found, err := s.image.Find(filepath.Join(s.Bin, name)); err == nil {
+			return found
+		} else if found, err = s.image.Find(name); err == nil {
+			return found
+		}
+	}
+	return filepath.Join(s.Bin, name)
+}
+
 // Command runs one of PostgreSQL's programs as the server's user. It sees only the server's directory, which MakeDirs has made.
 // A client reaches the server as its superuser, if the server ran when Command was called.
 func (s Server) Command(program string, args ...string) runner.Command {
-	c := runner.Command{Program: filepath.Join(s.Bin, program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
+	c := runner.Command{Program: s.program(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
 		View: &runner.View{Write: []string{string(s.Layout)}},
 		Env:  []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
+	if s.image != nil {
+		return s.inImage(c)
+	}
 	if s.Owner != nil { // initdb and postgres --single insist on a name for their user
 		c.View.Lent = map[string]string{"/etc/passwd": statedir.RealPath(s.Conf(passwdFile))}
 	}

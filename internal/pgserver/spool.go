@@ -23,12 +23,15 @@ const (
 // spoolProgram durably copies a segment to spool/LINEAGE-NAME, without the agent. If the spool has a quarter of the disk, or
 // more than is free, it is emptied: a gap in the archive is better than a server that stops. So it is if the services' reserve is
 // all that is left, and a quarter as much WAL has piled up for long. That reserve, in bytes, is set before these lines.
+// A small image may lack some of the programs. A power cut can then cost a segment, which is a gap.
 const spoolProgram = `set -eu
 PATH=$PATH:/usr/bin:/bin
 case $2 in *.*) exit 0 ;; esac
 read -r lineage < ` + lineageFile + `
 from=$1 spool=../` + spoolName + `
 to=$spool/$lineage-$2
+has() { command -v "$1" >/dev/null; }
+has du || du() { set -- $spool/*; echo $(($# * 16384)) $spool; }
 set -- $(du -sk $spool 2>/dev/null) $(stat -f -c '%S %b %a' $spool)
 finds() { [ -n "$(find "$@" 2>/dev/null)" ]; }
 stuck() { finds $spool -type f -mmin +10 && ! finds ../conf/` + copyingFile + ` -mtime -1; }
@@ -36,6 +39,7 @@ if [ $(($1 * 1024 / $3)) -gt $(($4 / 4 < $5 ? $4 / 4 : $5)) ] || { [ $5 -lt $((r
 	echo "the spool of WAL is full, and is emptied: the archive will have a gap" >&2
 	find $spool -type f -delete
 fi
+has cp && has mv && has sync || exec cat "$from" > "$to"
 cp --sparse=always "$from" $spool/next 2>/dev/null || cp "$from" $spool/next
 sync $spool/next
 mv $spool/next "$to"
@@ -61,8 +65,8 @@ func (l Layout) spooled(lineage string, g segment) string {
 }
 
 func (l Layout) hasSpooled(lineage string, g segment) bool {
-	_, err := os.Lstat(l.spooled(lineage, g))
-	return err == nil
+	info, err := os.Lstat(l.spooled(lineage, g))
+	return err == nil && info.Size() == segmentSize
 }
 
 // PruneSpool removes the segments of other lineages, and those up to the one that archived names for the data's lineage. It

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +45,12 @@ type Standby struct {
 // standbyInstance returns what the keeper knows of the standby of an instance's state. It needs no lease.
 func standbyInstance(in activate.Instance) activate.Instance {
 	in.ID, in.RunDir = state.CustodyKey(in.System, in.Service, in.Container), in.StateDir+"/standby"
-	in.Exclusive, in.Secrets, in.SecretsDir, in.Package, in.Epoch = false, nil, "", "", 0
+	in.Exclusive, in.Epoch, in.Spec.Env = false, 0, withoutClientVariables(in.Spec.Env)
+	if !in.Spec.Launch.Image {
+		in.Secrets, in.SecretsDir, in.Package = nil, "", ""
+	} else if in.SecretsDir != "" {
+		in.SecretsDir = filepath.Join(filepath.Dir(in.SecretsDir), "standby."+in.System+"."+in.Service)
+	}
 	in.Spec.Ports, in.Spec.Closed, in.Spec.Launch.Own, in.Spec.Watchdog = nil, nil, "", 0
 	return in
 }
@@ -167,7 +173,11 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 
 // checksum covers settings, and all else that a standby is launched with.
 func (s Standby) checksum(settings map[string]string) int {
-	return int(crc32.ChecksumIEEE(fmt.Append(nil, settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)) >> 1)
+	all := fmt.Append(nil, settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)
+	if s.image != nil {
+		all = fmt.Append(all, s.In.Package, s.In.Uses, s.In.Spec.Env, s.In.Spec.Files, s.In.Spec.Launch, s.In.Spec.Command)
+	}
+	return int(crc32.ChecksumIEEE(all) >> 1)
 }
 
 // launchNote ties an attempt to what it cannot reload. The attempt's own number cannot say that: earlier releases have launched standbys.
@@ -211,8 +221,12 @@ func (s Standby) launch(ctx context.Context, role Settings) error {
 	}
 	in := s.Process()
 	in.Spec.Floating, in.Spec.Ports = true, map[string]int{standbyPort: 0}
+	port := state.PortPlaceholder(standbyPort)
+	if s.image != nil { // any other port of an image would get a random number
+		port, in.Spec.Launch.Own = s.image.port, standbyPort+"="+s.image.port
+	}
 	in.Spec.Command = slices.Concat(in.Spec.Command, in.Spec.Args, limits,
-		[]string{"--port=" + state.PortPlaceholder(standbyPort), "--synchronous_standby_names=" + pglocal.NoStandby})
+		[]string{"--port=" + port, "--synchronous_standby_names=" + pglocal.NoStandby})
 	in.Spec.Args = nil
 	return s.m.standbys.Launch(ctx, in)
 }

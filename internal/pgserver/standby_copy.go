@@ -130,7 +130,7 @@ func (s Server) shutDownCleanly(ctx context.Context) error {
 func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
 	fresh.In.Spec.Grace = time.Second
 	in := fresh.Process()
-	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, program)}, append(args, "--progress", "--no-sync")
+	in.Spec.Command, in.Spec.Args = []string{s.program(program)}, append(args, "--progress", "--no-sync")
 	err := s.m.copies.Launch(ctx, in)
 	if err == nil {
 		err = s.awaitCopy(ctx, from.Progress)

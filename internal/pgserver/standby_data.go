@@ -126,7 +126,9 @@ type Checkpoint struct {
 // controlFields returns the output of pg_controldata, by label.
 func (s Server) controlFields(ctx context.Context) (map[string]string, error) {
 	c := s.Command("pg_controldata", "--pgdata="+s.Data())
-	c.Timeout, c.View.Sockets = runner.DefaultTimeout, nil
+	if c.Timeout = runner.DefaultTimeout; c.View != nil {
+		c.View.Sockets = nil
+	}
 	out, err := runner.Output(ctx, c)
 	fields := map[string]string{}
 	for line := range strings.Lines(out) {

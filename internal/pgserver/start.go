@@ -72,6 +72,9 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if err := m.run.Stop(ctx, in); err != nil {
 		return err
 	}
+	if err := m.setups.Stop(ctx, in); err != nil {
+		return err
+	}
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
 	}

@@ -58,6 +58,6 @@ func (l Layout) awaitReplay(ctx context.Context, position engine.Position, patie
 
 // endQueries ends the sessions of a standby's clients.
 func (l Layout) endQueries(ctx context.Context) error {
-	_, err := l.Ask(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND usename <> current_user")
+	_, err := l.Ask(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND (usename <> current_user OR client_addr IS NOT NULL)")
 	return err
 }

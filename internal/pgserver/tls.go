@@ -29,7 +29,7 @@ func (s Server) requiresTLS() bool { return types.PostgreSQLTLS.In(s.In.Settings
 func (s Server) tlsSettings(all Settings) Settings {
 	ownFiles := all["ssl_cert_file"] != "" || all["ssl_key_file"] != ""
 	if !s.requiresTLS() {
-		if public := len(s.In.Spec.Ports) > len(s.In.Spec.Closed); !public || ownFiles || all["ssl"] != "" {
+		if public := len(s.In.Spec.Ports) > len(s.In.Spec.Closed); !public || s.image != nil || ownFiles || all["ssl"] != "" {
 			return nil
 		}
 		if _, linked := s.library("libssl.so"); !linked { // it would not start

@@ -25,6 +25,9 @@ func (s *Service) Replicates() bool { return types.Of(s.Type).Replicates }
 
 // postgreSQLServer reads the attributes of such a server, and gives it its port and its container.
 func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
+	if d.Type == types.Process && c.has("replicas") != nil && d.Run != nil && d.Run.Launch.Database == state.EnginePostgreSQL {
+		p.asImageServer(d, c)
+	}
 	if d.Type != types.PostgreSQLServer {
 		refuseServerAttributes(p.rep, d, c)
 		return
@@ -48,7 +51,9 @@ func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
 	for _, x := range d.provided {
 		p.rep.fail(x.typ.at, "Remove the block: databases are in it without one.", "a service of type %q cannot have provides_container", d.Type)
 	}
-	d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
+	if !d.HasImage() {
+		d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
+	}
 	checkOneCopy(p.rep, d)
 	p.closeServerPort(d)
 }
@@ -63,6 +68,8 @@ func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
 		switch {
 		case d.Type == types.PostgreSQL:
 			hint = fmt.Sprintf("Write it in its server, a service of type = %q.", types.PostgreSQLServer)
+		case name == "replicas" && d.HasImage():
+			hint = `For PostgreSQL, add database = "postgresql". Other images have instances = 2, or state { copies = 2 } for their data.`
 		case name == "replicas" && d.State != nil:
 			hint = "Write state { copies = 2 } to have its snapshots on another node."
 		case name == "replicas":

@@ -32,6 +32,7 @@ type serviceDecl struct {
 	exclusiveAt hcl.Range
 	stateAt     hcl.Range
 	takeOverAt  hcl.Range
+	hasState    bool // of an image with replicas: it has a state block
 	hasCopies   bool // its state block says how many
 	healthPort  located
 	apart       []located // services that it names in anti_affinity
@@ -432,6 +433,9 @@ func (p *parser) update(d *serviceDecl, b block) {
 func (p *parser) asImage(d *serviceDecl) {
 	switch {
 	case !d.HasImage():
+		return
+	case d.Replicates():
+		p.rep.fail(d.Packages[0].Range, `Write type = "image", database = "postgresql" and replicas.`, "a service of type %q cannot run from an image", d.Type)
 		return
 	case !types.Runs(d.Type) && !d.badType:
 		p.rep.fail(d.Packages[0].Range, `Make the service of type = "process" or "job", or give it a package.`, "a service of type %q cannot run from an image", d.Type)

@@ -154,7 +154,7 @@ func (p *parser) attachBinds() {
 			if taken[b.At] {
 				p.rep.fail(b.at, "Remove one of the two.", "service %q mounts two things at %s", d.Name, b.At)
 			}
-			if b.Shared != "" {
+			if b.Shared != "" && !d.IsImageServer() {
 				p.useVolume(d, &b)
 			}
 			taken[b.At], list = true, append(list, b.Bind)

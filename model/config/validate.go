@@ -20,6 +20,7 @@ import (
 
 // validate checks what needs the whole model.
 func (p *parser) validate() {
+	p.absorbVolumes()
 	p.orderJobs()
 	p.enterContainers()
 	p.attachBinds()
@@ -85,7 +86,7 @@ func checkRun(rep *Reporter, d *serviceDecl) {
 	case d.badType:
 	case types.Runs(d.Type) && d.Run == nil:
 		rep.fail(d.Range, `Add run { command = ["bin/program"] }.`, "service %q is a %s and has no run block", d.Name, d.Type)
-	case !types.Runs(d.Type) && d.Run != nil:
+	case !types.Runs(d.Type) && d.Run != nil && !d.IsImageServer():
 		rep.fail(d.Run.Range, `Remove it: the module knows what to run. Or make the service of type = "process".`, "service %q of type %q cannot have a run block", d.Name, d.Type)
 	}
 	checkBuild(rep, d)
@@ -125,7 +126,7 @@ func checkModule(rep *Reporter, d *serviceDecl) {
 		rep.fail(d.Health.Range, "Remove it: the module looks after it.", "service %q of type %q cannot have a health block", d.Name, d.Type)
 	}
 	for _, port := range d.Ports {
-		if port.To != 0 {
+		if port.To != 0 && !d.IsImageServer() {
 			rep.fail(port.Range, `Remove to: its module knows how it listens.`, `a port of a service of type %q cannot have the attribute to`, d.Type)
 		}
 		if port.Handed {

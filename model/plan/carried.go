@@ -35,7 +35,7 @@ func (in Compose) ownCustody(s *config.Service) state.Custody {
 	if !isManaged(s) {
 		return state.Custody{}
 	}
-	held := in.State.Custody.At(in.component(s))
+	held := in.State.Custody.At(cmp.Or(in.conversionSource(s), in.component(s)))
 	if s.Carried && held.Carrier == in.carrier(s) {
 		return state.Custody{}
 	}
@@ -139,11 +139,16 @@ func ownSpec(r state.InstanceSpec) state.Spec {
 	return r.Spec
 }
 
+// carries reports whether the databases in a server are services, which are saved and restored one by one.
+func carries(r state.InstanceSpec) bool {
+	return types.Of(r.Spec.Type).Carries != "" && !r.IsImageServer()
+}
+
 // Endangers reports whether the data of used, which is r or a dependency, need a snapshot ahead of r's start. A client endangers
 // its database, not the whole server. A database that only restarts with its server endangers nothing.
 func Endangers(s *state.State, r, used state.InstanceSpec) bool {
 	if used.Key != r.Key {
-		return types.Of(used.Spec.Type).Carries == ""
+		return !carries(used)
 	}
 	return r.Carrier == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
 		return old.Obsolete && program(ownSpec(old.InstanceSpec)) == program(ownSpec(r))

@@ -119,6 +119,7 @@ func (in Compose) composer() *composer {
 	c.checkNodes()
 	c.checkTypes()
 	c.checkCarriers()
+	c.checkConversions()
 	c.checkDescriptions()
 	c.checkMetrics()
 	c.checkNetworkVersion()
@@ -233,7 +234,7 @@ func (c *composer) checkTypes() {
 				}
 				continue
 			}
-			if was == types.PostgreSQLServer && !isManaged(s) {
+			if c.in.keepsApart(s, key) {
 				continue // its files are apart from those of other types
 			}
 			way := fmt.Sprintf("isonomia undeploy %s --delete-state", s.Name)
@@ -566,7 +567,9 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 		return done
 	}
 	out := map[string]string{}
-	maps.Copy(out, plain(c.info[node].Containers[s.Type]))
+	if !s.IsImageServer() {
+		maps.Copy(out, plain(c.info[node].Containers[s.Type]))
+	}
 	if len(s.Settings) > 0 {
 		c.settled[key] = nil
 		sc := c.scope(s, node)

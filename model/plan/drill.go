@@ -65,7 +65,7 @@ func WhyNoDrill(s, then *state.State, members []state.InstanceSpec, n state.Node
 		if couldReadThen := n.Server || r.Node == n.ID; !couldReadThen || !trust.Allows(n.ID, r.CustodyKey(), HoldTestRestore) {
 			return fmt.Sprintf("it is a worker, and may not have the data and secrets of %s", r.Service)
 		}
-		if arch := then.Nodes.At(r.Node).Attributes[state.AttrArch]; types.Runs(r.Spec.Type) && arch != "" && arch != n.Attributes[state.AttrArch] {
+		if arch := then.Nodes.At(r.Node).Attributes[state.AttrArch]; (types.Runs(r.Spec.Type) || r.IsImageServer()) && arch != "" && arch != n.Attributes[state.AttrArch] {
 			return fmt.Sprintf("%s is for the architecture %s", r.Service, arch)
 		}
 	}
@@ -82,7 +82,7 @@ func DrillNodes(s, then *state.State, members []state.InstanceSpec, home string)
 		}
 		others = append(others, id)
 		for _, r := range members {
-			if !announces(n, state.AttrModules, r.Spec.Type) || (r.Spec.Launch.Image || r.Spec.Launch.Nix) && n.Attributes[state.AttrImages] == "no" ||
+			if !r.IsImageServer() && !announces(n, state.AttrModules, r.Spec.Type) || (r.Spec.Launch.Image || r.Spec.Launch.Nix) && n.Attributes[state.AttrImages] == "no" ||
 				r.Spec.Launch.Container.Enabled && !n.RunsContainers() {
 				lacks[id]++
 			}

@@ -29,24 +29,28 @@ const ComingImport = "coming"
 func VolumeStandings(s *state.State, system string) map[string]Standing {
 	all := map[string]Standing{}
 	for r := range s.SystemRefs(system) {
-		if r.Spec.Type == types.Volume && !r.Obsolete {
-			all[r.Service] = VolumeDeployed
+		if r.DataVolume() != "" && !r.Obsolete {
+			all[r.DataVolume()] = VolumeDeployed
 		}
 	}
 	for key := range s.Custody.Prefix(system + "/") {
-		switch _, service, container := state.SplitCustodyKey(key); {
-		case container != types.Volume || all[service] == VolumeDeployed:
-		case wasOnlyTried(s, system, key):
-			all[service] = VolumeTried
+		_, volume, container := state.SplitCustodyKey(key)
+		if container != types.Volume {
+			volume = s.Replication.At(key).Volume
+		}
+		switch {
+		case volume == "" || all[volume] == VolumeDeployed:
+		case all[volume] != VolumeKept && wasOnlyTried(s, system, key, volume):
+			all[volume] = VolumeTried
 		default:
-			all[service] = VolumeKept
+			all[volume] = VolumeKept
 		}
 	}
 	return all
 }
 
 // wasOnlyTried is false where the history does not reach back to the beginning of the data.
-func wasOnlyTried(s *state.State, system, component string) bool {
+func wasOnlyTried(s *state.State, system, component, volume string) bool {
 	began := uint64(1)
 	_, _ = fmt.Sscanf(s.Custody.At(component).Timeline, importTimeline, &began) // else they are as old as the system
 	tried := false
@@ -54,7 +58,7 @@ func wasOnlyTried(s *state.State, system, component string) bool {
 		g, kept := s.Generation(system, number)
 		in, _ := s.Intent(system, g.Intent)
 		failed := in.Kind == state.KindDeploy && (in.Outcome == state.RolledBack || in.Outcome == state.Aborted)
-		uses := slices.ContainsFunc(g.Added, func(key string) bool { return s.Specs.At(key).CustodyKey() == component })
+		uses := slices.ContainsFunc(g.Added, func(key string) bool { return s.Specs.At(key).DataVolume() == volume })
 		if !kept || uses && !failed || number == began && in.Kind != state.KindDeploy { // a recovery brings older data
 			return false
 		}
@@ -66,20 +70,26 @@ func wasOnlyTried(s *state.State, system, component string) bool {
 // importTimeline is the format of the timeline that begins with an import, in a generation.
 const importTimeline = "import %d"
 
+func isImport(r state.Return) bool {
+	_, err := fmt.Sscanf(r.Timeline, importTimeline, new(uint64))
+	return err == nil
+}
+
 // ImportReturns lets volumes of a model begin with snapshots, whose ids are by service.
 func ImportReturns(s *state.State, system string, m *config.Model, imports map[string]string) (returns []state.Return, err error) {
 	for _, name := range state.SortedKeys(imports) {
-		_, deployed := wantedOf(s, system, name)
-		_, kept := s.SnapshotByID(state.CustodyKey(system, name, types.Volume), imports[name])
-		switch volume := m.Service(name); {
-		case volume == nil || volume.Type != types.Volume || !isManaged(volume):
+		holder := m.VolumeHolder(name)
+		if holder == nil || !isManaged(holder) {
 			return nil, fmt.Errorf("%.80q is no volume of this model", name)
-		case deployed:
+		}
+		_, deployed := wantedOf(s, system, holder.Name)
+		switch _, kept := s.SnapshotByID(state.CustodyKey(system, holder.Name, holder.Type), imports[name]); {
+		case deployed || VolumeStandings(s, system)[name] == VolumeDeployed:
 			return nil, fmt.Errorf("%s is deployed, and no import replaces data that are in use", name)
 		case !kept && imports[name] != ComingImport:
 			return nil, fmt.Errorf("the import for %s is gone", name)
 		}
-		returns = append(returns, state.Return{Service: name, Container: types.Volume, Snapshot: imports[name],
+		returns = append(returns, state.Return{Service: holder.Name, Container: holder.Type, Snapshot: imports[name],
 			Timeline: fmt.Sprintf(importTimeline, s.Systems.At(system).Generation+1)})
 	}
 	return returns, nil
@@ -97,6 +107,9 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 		return "it begins with the imported data"
 	case returns:
 		return describeReturn(s, r, p.Returns)
+	case s.ConversionSource(r) != "":
+		_, holder, _ := state.SplitCustodyKey(s.ConversionSource(r))
+		return "it gets the data of " + holder
 	case !r.Managed || !kept:
 		return "it is new"
 	}

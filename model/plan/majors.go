@@ -127,7 +127,7 @@ func (c *composer) newestCommonVersion(s *config.Service) (best int) {
 // namesPrograms reports whether the model says where a server's programs are on a node. The node announces nothing of those.
 func (c *composer) namesPrograms(s *config.Service, id string) bool {
 	name := types.PostgreSQLPrograms.String()
-	return s.Settings[name] != nil || c.info[id].Containers[s.Type][name].Text != ""
+	return s.IsImageServer() || s.Settings[name] != nil || c.info[id].Containers[s.Type][name].Text != ""
 }
 
 func installation(n state.Node, major int) (types.Installation, bool) {

@@ -535,7 +535,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 			return "it " + why
 		}
 	}
-	if why := cmp.Or(c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
+	if why := cmp.Or(c.in.convertsElsewhere(s, id), c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -644,7 +644,7 @@ func (c *composer) askedOf(s *config.Service) string {
 	if len(c.portsToPlace(s)) > 0 {
 		b.WriteString(" ports of " + s.Name)
 	}
-	if s.Replicates() {
+	if s.Replicates() || c.in.conversionSource(s) != "" {
 		b.WriteString(" server " + s.Name)
 	}
 	if len(nodeMounts(s))+len(publishedAddresses(s)) > 0 {

@@ -329,6 +329,10 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	switch {
 	case a.Carrier != b.Carrier && b.Managed:
 		return []string{describeMove(s, a, b)}
+	case b.IsImageServer() && !a.Replicates:
+		return []string{"it gets replicas, and is down while its data are copied"}
+	case a.IsImageServer() && !b.Replicates:
+		return []string{"it gives up its replicas, and is down while its data are copied"}
 	case a.Replicates != b.Replicates:
 		return []string{"its type changed to " + y.Type}
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
@@ -27,7 +26,7 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 	touched, upgraded := touchedSince(s, system, target.Last), upgradedSince(s, keys)
 	for _, k := range keys {
 		r := s.Specs.At(k)
-		if types.Of(r.Spec.Type).Carries != "" { // it would take all its databases back
+		if carries(r) { // it would take all its databases back
 			touched[r.Service] = upgraded[r.CustodyKey()]
 		} else if upgraded[r.Carrier] && sameJSON(r.Spec.Schema, newestOf(s, r.CustodyKey()).Spec.Schema) {
 			continue // the server's snapshot has its data
@@ -52,7 +51,7 @@ func VolumesOfDependencies(s *state.State, system string, target state.Intent) [
 	touched, left := touchedSince(s, system, target.Last), map[string]bool{}
 	for r := range s.SystemRefs(system) {
 		for _, b := range r.Spec.Launch.Binds.List() {
-			if touched[r.Service] && b.Shared != "" && !b.ReadOnly && !touched[b.Shared] {
+			if touched[r.Service] && !r.Replicates && b.Shared != "" && !b.ReadOnly && !touched[b.Shared] {
 				left[b.Shared] = true
 			}
 		}
@@ -119,7 +118,7 @@ func program(sp state.Spec) string {
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {
 	for _, r := range instances {
 		c := s.Custody.At(r.CustodyKey())
-		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || c.Used {
+		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || c.Used || s.ConversionSource(r) != "" {
 			continue
 		}
 		back := state.Return{Service: r.Service, Container: r.Container, Timeline: afterTakeOvers(s, r)}

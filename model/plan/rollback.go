@@ -106,6 +106,9 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && (r.Replicates || !canLeave(s, c.Node)) {
 			return false
 		}
+		if s.ConversionSource(r) != "" { // only composing knows where, and on which timeline
+			return false
+		}
 		for _, res := range instanceReservations(r) {
 			if res.Scope != state.PortFixed && res.Resource == "ports" && slices.Contains(s.Nodes.At(r.Node).Taken, res.Number) {
 				return false

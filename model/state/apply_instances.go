@@ -214,6 +214,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r.SaveFailed = r.SaveFailed && !r.storedAsleep()
 		putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
 		notePrimary(t.s, r)
+		endConversion(t.s, r.InstanceSpec)
 		t.use(r)
 	case r.Phase == Active:
 		t.use(r)

@@ -199,7 +199,7 @@ func (s *State) WithPrimary(component, node string) *State {
 func notePrimary(s *State, r Instance) {
 	if r.Replicates && s.Version >= ReplicationVersion {
 		all := s.Replication.At(r.CustodyKey())
-		all.Promoting, all.Forks = false, false
+		all.Promoting, all.Forks, all.Volume = false, false, r.DataVolume()
 		s.Replication = s.Replication.Set(r.CustodyKey(), all)
 	}
 }
@@ -234,7 +234,7 @@ func (t *tx) followCustody() {
 			continue
 		}
 		now := Replication{Primary: held.Node, Timeline: held.Timeline, Revision: t.index, Promoting: all.Promoting && held.Node != ""}
-		now.Forks, now.Suspects = all.Forks && now.Promoting, all.Suspects
+		now.Forks, now.Suspects, now.Volume = all.Forks && now.Promoting, all.Suspects, all.Volume
 		if !changed {
 			now.Failure, now.Behind, now.Deposed = all.Failure, all.Behind, all.Deposed
 		}

@@ -359,7 +359,7 @@ func custodyHere(s *State, r Instance) string {
 	c, ok := s.Custody.Get(r.CustodyKey())
 	switch {
 	case !ok:
-		return ""
+		return convertible(s, r)
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
 	case c.Node != "" && c.Carrier != r.Carrier:

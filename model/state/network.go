@@ -58,13 +58,16 @@ func (r InstanceSpec) Networks() []string {
 	return r.Network.Networks
 }
 
+// HasNetworks reports whether only the containers on the instance's networks reach it by name.
+func (r InstanceSpec) HasNetworks() bool { return r.Spec.Launch.Container.Enabled || r.IsImageServer() }
+
 // SharedNetworks returns Network.Shared.
 func (r InstanceSpec) SharedNetworks() []string { return cmp.Or(r.Network, &Network{}).Shared }
 
 // ClusterNetworks returns all networks of a container by their names in the cluster. Its system's own are called SYSTEM_NAME
 // there, as under Docker. Only a shared network leads to another system, since no system has an underscore in its name.
 func (r InstanceSpec) ClusterNetworks() (names []string) {
-	if !r.Spec.Launch.Container.Enabled {
+	if !r.HasNetworks() {
 		return nil
 	}
 	for _, own := range r.Networks() {

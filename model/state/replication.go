@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 )
 
@@ -57,6 +58,8 @@ type Replication struct {
 	Deposed bool `cbor:"13,keyasint,omitempty" json:",omitempty"`
 	// Suspects are the nodes on which the primary was deposed lately. It goes back there only if a person or a dead node makes it.
 	Suspects []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
+	// Volume names the shared volume whose data the server has instead: see conversion.go. Since Version 16.
+	Volume string `cbor:"15,keyasint,omitempty" json:",omitempty"`
 }
 
 // Replica returns the replica on a node.
@@ -152,4 +155,24 @@ func SwitchoverTo(s *State, r Instance) string {
 		return ""
 	}
 	return to
+}
+
+// InstancesAndReplicasOn yields the instances on a node, and the servers of which it keeps a replica. It needs their packages.
+func (s *State) InstancesAndReplicasOn(node string) iter.Seq[*Instance] {
+	return func(yield func(*Instance) bool) {
+		for _, r := range s.Instances.Refs(node + "/") {
+			if !yield(r) {
+				return
+			}
+		}
+		for component, all := range s.Replication.Refs("") {
+			_, here := all.Replica(node)
+			system, service, _ := SplitCustodyKey(component)
+			for r := range s.refsUnder(system + "/" + service + "/") {
+				if (here || all.Primary == node) && r.Replicates && r.Node != node && !yield(r) {
+					return
+				}
+			}
+		}
+	}
 }

@@ -95,7 +95,7 @@ func (a *Agent) answerAhead(ctx context.Context, of rpc.AheadRequest) error {
 	case !active || r.Obsolete:
 	case r.Spec.Type == types.Volume:
 		return a.saveVolumeAhead(ctx, r, of.Generation)
-	case r.Spec.Launch.Image:
+	case r.Spec.Launch.Image && !r.Replicates:
 		return a.saveImageAhead(ctx, r, of.Generation)
 	}
 	return a.takeAhead(ctx, of, "")

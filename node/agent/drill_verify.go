@@ -30,7 +30,7 @@ const (
 func (c *scratchSite) verify(ctx context.Context, m drill.Member) error {
 	r, in := c.instance(m)
 	switch {
-	case in.Type == types.Process && !r.IsJob():
+	case in.Type == types.Process && !r.IsJob(), r.IsImageServer():
 		err := c.verifyBeside(ctx, m, in)
 		_, ended := c.running(ctx, m, in)
 		return cmp.Or(ended, err)

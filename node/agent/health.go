@@ -99,7 +99,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 		if series.busy.Load() || now.Sub(series.asked) < h.Interval && !r.Trial || !i.own.runs(r.Key) {
 			continue
 		}
-		if !r.Trial && r.Managed && (s.Policy(r.System, r.Service).Freeze || r.Spec.Launch.Image) && i.own.busy(r.Key) {
+		if !r.Trial && r.Managed && (s.Policy(r.System, r.Service).Freeze || r.Spec.Launch.Image && !r.Replicates) && i.own.busy(r.Key) {
 			continue // it may be frozen for a snapshot
 		}
 		series.asked = now

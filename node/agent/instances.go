@@ -102,6 +102,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
 	if in.Carried = r.Carrier != ""; r.Replicates {
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
+		in.Commits.Blocked = in.Commits.Blocked || s.ConversionSource(r) != "" // its copy may yet be thrown away
 	}
 	if in.Carried {
 		in.CarrierSockets, in.KeepsOpen = i.carrierSockets(r.Carrier), reconcile.KeepsOpen(s, r)
@@ -247,7 +248,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if _, ok := m.Module.(activate.LoginSetter); ok {
 		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
-	if r.Spec.Launch.Image {
+	if r.Spec.Launch.Image && !r.Replicates {
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
 		defer i.warnOfSlowStart(ctx, s, r.InstanceSpec, in)()
 		i.own.mayArm(r.Key)

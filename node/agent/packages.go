@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,14 +21,27 @@ import (
 )
 
 // unpackImage adds the form of its image that an instance needs, if the package was laid out for another instance.
-func (a *Agent) unpackImage(ctx context.Context, _ *state.State, r state.Instance) error {
+func (i *instances) unpackImage(ctx context.Context, _ *state.State, r state.Instance) error {
 	if !r.Spec.Launch.Image {
 		return nil
 	}
-	if _, err := rootfs.Open(filepath.Join(a.cfg.Packages, r.Spec.Package), rootfs.OwnersFor(r.Spec.User, r.Spec.Launch)); err == nil {
+	if _, err := rootfs.Open(filepath.Join(i.cfg.Packages, r.Spec.Package), rootfs.OwnersFor(r.Spec.User, r.Spec.Launch)); err == nil {
 		return nil
 	}
-	return a.cfg.FetchPackage(ctx, r.Spec.Package)
+	return i.cfg.FetchPackage(ctx, r.Spec.Package)
+}
+
+// fetchPackages brings those of another node's instance here.
+func (i *instances) fetchPackages(ctx context.Context, s *state.State, r state.Instance) error {
+	for _, tree := range r.Spec.Packages() {
+		if _, err := os.Stat(filepath.Join(i.cfg.Packages, tree)); err == nil {
+			continue
+		}
+		if err := i.cfg.FetchPackage(ctx, tree); err != nil {
+			return fmt.Errorf("fetch the image and the files of %s: %w", r.Service, err)
+		}
+	}
+	return cmp.Or(i.unpackImage(ctx, s, r), i.guardAllOf(r))
 }
 
 // A package may contain passwords, so only the services that use it may read it. Several services can share one. So its directory has an
@@ -43,8 +57,9 @@ func (i *instances) guardAllOf(r state.Instance) (err error) {
 
 // guarded caches the specs from which a package's list was made, and the directory's version afterwards.
 type guarded struct {
-	specs state.Table[state.InstanceSpec]
-	dir   directory
+	specs    state.Table[state.InstanceSpec]
+	replicas state.Table[state.Replication]
+	dir      directory
 }
 
 // directory identifies a version of a directory: it differs after a change or a replacement.
@@ -70,14 +85,14 @@ func (i *instances) guard(tree string) error {
 	if os.Geteuid() != 0 { // all services are the agent's user
 		return os.Chmod(dir, 0o700)
 	}
-	if last, ok := i.guards[tree]; ok && last.specs == s.Specs && last.dir == lookAtDirectory(dir) {
+	if last, ok := i.guards[tree]; ok && last.specs == s.Specs && last.replicas == s.Replication && last.dir == lookAtDirectory(dir) {
 		return nil
 	}
 	delete(i.guards, tree)
 	var groups []uint32
 	users := map[string]uint32{}
 	everybody, image := false, false
-	for _, r := range s.Instances.Prefix(i.cfg.Node + "/") {
+	for r := range s.InstancesAndReplicasOn(i.cfg.Node) {
 		if !slices.Contains(r.Spec.Packages(), tree) {
 			continue
 		}
@@ -106,7 +121,7 @@ func (i *instances) guard(tree string) error {
 	if err := confine.Readers(dir, slices.Collect(maps.Values(users)), groups, everybody); err != nil {
 		return fmt.Errorf("let only its services read package %.12s: %w", tree, err)
 	}
-	i.guards[tree] = guarded{s.Specs, lookAtDirectory(dir)}
+	i.guards[tree] = guarded{s.Specs, s.Replication, lookAtDirectory(dir)}
 	return nil
 }
 

@@ -67,6 +67,9 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 		return activate.Instance{}, replication.Refusal{Reason: err}
 	}
 	err := i.readSecrets(ctx, s, r)
+	if err == nil {
+		err = i.fetchPackages(ctx, s, r)
+	}
 	if err == nil && !i.member(r.InstanceSpec).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}

@@ -21,6 +21,8 @@ type ImportRequest struct {
 	Service string `json:"service"`
 	Source  string `json:"source"` // 16 to 64 hexadecimal digits, which differ for each other archive
 	Room    int64  `json:"room"`   // bytes that the data take on a disk
+	// Server says that the service is an image with replicas, which stands in for the volume.
+	Server bool `json:"server,omitempty"`
 }
 
 // Import says how far an import is.
@@ -41,7 +43,7 @@ func (c *Client) BeginImport(ctx context.Context, req ImportRequest) (Import, er
 
 // SendImport sends a tar archive from an offset to its end, compressed with zstd.
 func (c *Client) SendImport(ctx context.Context, req ImportRequest, offset int64, rest io.Reader) (out Import, err error) {
-	q := url.Values{"system": {req.System}, "service": {req.Service}, "source": {req.Source}, "offset": {strconv.FormatInt(offset, 10)}}
+	q := url.Values{"system": {req.System}, "service": {req.Service}, "source": {req.Source}, "server": {strconv.FormatBool(req.Server)}, "offset": {strconv.FormatInt(offset, 10)}}
 	resp, err := c.do(ctx, http.MethodPut, "/v1/volumes/import?"+q.Encode(), "application/zstd", rest)
 	if err != nil {
 		return out, err

@@ -147,7 +147,7 @@ func referredOn(s *state.State, node string) map[string]bool {
 	for _, inst := range s.Specs.Prefix(node + "/") {
 		addPackages(pkgs, inst.Spec)
 	}
-	for _, inst := range s.Instances.Prefix(node + "/") {
+	for inst := range s.InstancesAndReplicasOn(node) {
 		addPackages(pkgs, inst.Spec)
 	}
 	return pkgs

@@ -15,7 +15,7 @@ import (
 
 // formsOn returns the forms in which a node needs a package, should it be an image.
 func formsOn(s *state.State, node, pkg string) (forms []rootfs.Owners) {
-	for _, inst := range s.Instances.Prefix(node + "/") {
+	for inst := range s.InstancesAndReplicasOn(node) {
 		if form := rootfs.OwnersFor(inst.Spec.User, inst.Spec.Launch); inst.Spec.Package == pkg && !slices.Contains(forms, form) {
 			forms = append(forms, form)
 		}

@@ -44,7 +44,7 @@ func runFrom(s *state.State, node string) map[string]bool {
 	for _, p := range plan.OldPackages(s) {
 		old[p.Tree] = true
 	}
-	for _, inst := range s.Instances.Prefix(node + "/") {
+	for inst := range s.InstancesAndReplicasOn(node) {
 		addPackages(pkgs, inst.Spec)
 	}
 	for _, inst := range s.Specs.Prefix(node + "/") {

@@ -51,7 +51,7 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 	pid := 0
 	observed := func() bool {
 		pid = n.cfg.Agent.Observed()[inst.Key].PID
-		return pid != 0 || !types.Runs(inst.Spec.Type)
+		return pid != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
 	}
 	if inst.Node != n.id.ID || !wait.Retry(r.Context(), observeWithin, observeWithin/100, observed) {
 		writeError(w, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", req.Service, s.NodeName(inst.Node)), Hint: "See isonomia status."})

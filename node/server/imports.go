@@ -47,13 +47,20 @@ func (n *Server) getVolumes(r *http.Request) (any, error) {
 	return out, nil
 }
 
+func importedType(server bool) string {
+	if server {
+		return types.PostgreSQLServer
+	}
+	return types.Volume
+}
+
 func (n *Server) postImport(r *http.Request) (any, error) {
 	req, err := decode[api.ImportRequest](r)
 	if err != nil {
 		return nil, err
 	}
 	s := n.fsm.State()
-	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: types.Volume, Type: types.Volume, Why: "imported " + req.Source}
+	snap := state.Snapshot{System: systemOf(req.System), Service: req.Service, Container: importedType(req.Server), Type: importedType(req.Server), Why: "imported " + req.Source}
 	switch {
 	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSource.MatchString(req.Source):
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
@@ -80,7 +87,7 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 	if err != nil || offset < 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
 	}
-	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), types.Volume), q.Get("source"))
+	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedType(q.Get("server") == "true")), q.Get("source"))
 	if u == nil {
 		return nil, n.importError(resumable.ErrBroken)
 	}

@@ -295,8 +295,9 @@ func (n *Server) snapshotRoutes() []route.Route {
 	}, {
 		Pattern: "PUT /v1/volumes/import", Right: access.Deploy, Handler: handle(n.putImport),
 		ID: "sendImport", Summary: "Send the rest of an import",
-		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "As at its beginning."), route.Query[uint64]("offset", "Of the body in the archive.")},
-		Body:   route.Raw("a tar archive, with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
+		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "As at its beginning."), route.Query[bool]("server", "Likewise."),
+			route.Query[uint64]("offset", "Of the body in the archive.")},
+		Body: route.Raw("a tar archive, with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
 	}, {
 		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",

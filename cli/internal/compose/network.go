@@ -120,6 +120,9 @@ func (t *translator) ports(s *service) {
 			ports[n] = port{at: s.at.in("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
 		}
 	}
+	if exposed := numbers(s.Expose); s.isServer() && len(ports) == 0 && len(exposed) > 0 { // it has only a declared port
+		ports[exposed[0]] = port{at: s.at.in("expose")}
+	}
 	t.readEntries(s)
 	for _, e := range s.entries {
 		if _, published := ports[e.port]; !published && e.port != 0 {

@@ -31,6 +31,7 @@ type service struct {
 	image     image.Config
 	extension settings
 	placement settings
+	database  settings // if that is a mapping
 	isJob     bool
 	replicas  bool // it has more than one instance
 	entries   []entry
@@ -38,6 +39,7 @@ type service struct {
 	mounts            []mount // see mountsOf
 	nodeMounts, tmpfs []string
 	localTime         bool
+	sharesVolume      bool
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
@@ -45,6 +47,9 @@ func (t *translator) addService(c *types.ServiceConfig, images map[string]image.
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
 	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners")
 	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
+	if _, mapping := s.extension.values["database"].(map[string]any); mapping {
+		s.database = t.inner(s.extension, "database", "replicas", "strict")
+	}
 	s.isJob = strings.HasSuffix(s.Deploy.Mode, "-job") || s.extension.has("schedule")
 	for _, other := range t.project.spec.Services {
 		s.isJob = s.isJob || other.DependsOn[c.Name].Condition == types.ServiceConditionCompletedSuccessfully
@@ -61,7 +66,8 @@ func (t *translator) service(s *service) {
 		t.set(s.at, "isolation", "container")
 		t.dependencies(s)
 		t.networks(s)
-		t.pass(s.extension, "schedule", "database")
+		t.pass(s.extension, "schedule")
+		t.database(s)
 		t.instances(s)
 		if s.isJob {
 			t.notForJobs(s)

@@ -51,6 +51,7 @@ func (t *translator) mountsOf(s *service) []mount {
 	for _, v := range s.Volumes {
 		at := s.at.in("volumes", v.Target)
 		t.plain(at, v.Source)
+		v.ReadOnly = v.ReadOnly || s.onlyReads(v)
 		s.mounts = append(s.mounts, t.throughDriver(mount{ServiceVolumeConfig: v, at: at}))
 	}
 	for _, from := range s.VolumesFrom {
@@ -131,6 +132,9 @@ func (t *translator) mounts(s *service) {
 	for _, ref := range s.Configs {
 		t.configMount(s.at.in("configs", ref.Source), types.FileReferenceConfig(ref))
 	}
+	if s.isServer() && s.sharesVolume { // the state block of that one counts
+		return
+	}
 	for _, at := range own {
 		t.Anonymous = append(t.Anonymous, at+" of "+s.Name)
 	}
@@ -185,6 +189,7 @@ func (t *translator) volume(s *service, m mount, from *store, subpath string) {
 	t.block(m.at, "volume", label, func() {
 		if t.set(m.at, "path", m.Target); from != nil {
 			from.policy = append(from.policy, s.extension)
+			s.sharesVolume = true
 			from.data.ForUser = from.data.ForUser || !m.ReadOnly && !s.startsAsRoot()
 			t.set(m.at, "from", from.name)
 		}

@@ -33,9 +33,10 @@ type Server struct {
 	DataDir string     // as it sees it
 	Volume  state.Bind // that has DataDir
 
-	args []string
-	env  map[string]string
-	dir  string
+	scripted bool // a shell runs args
+	args     []string
+	env      map[string]string
+	dir      string
 }
 
 // engine is what differs between the families of servers.
@@ -57,7 +58,7 @@ var engines = map[state.Engine]engine{state.EnginePostgreSQL: postgreSQL{}, stat
 // Recognise returns the server of a program whose command starts one, and whose data lie in a volume. A named one needs only a volume.
 func Recognise(p Program) (s Server, ok bool) {
 	words := p.words()
-	s = Server{Engine: p.Named, args: words, env: p.Env, dir: p.Dir}
+	s = Server{Engine: p.Named, scripted: len(p.Command) > 0 && isShell(p.Command[0]), args: words, env: p.Env, dir: p.Dir}
 	if s.Engine == "" && len(words) > 0 && !slices.Contains(words, "--sentinel") {
 		s.Engine = EngineOf(words[0])
 	}
@@ -77,6 +78,12 @@ func Recognise(p Program) (s Server, ok bool) {
 	}
 	s.Volume = p.Volumes[i]
 	return s, true
+}
+
+// PlaceInVolume returns the path of the data directory in the whole volume, if it lies there.
+func (s Server) PlaceInVolume() (place string, inside bool) {
+	i, below := VolumeAt([]state.Bind{s.Volume}, s.DataDir)
+	return path.Join(s.Volume.Subpath, below), i == 0
 }
 
 // EngineOf returns the engine of a server's program; "" for another program.

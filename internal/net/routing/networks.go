@@ -11,7 +11,7 @@ import (
 func (b *builder) findNetworks(services []service) {
 	b.networks, b.members = map[string]map[string][]string{}, map[string][]string{}
 	for _, v := range services {
-		containers := those(v.instances, func(r *state.Instance) bool { return isContainer(r) && (!r.Obsolete || r.Phase.Alive()) })
+		containers := those(v.instances, func(r *state.Instance) bool { return r.HasNetworks() && (!r.Obsolete || r.Phase.Alive()) })
 		for _, r := range containers {
 			if b.networks[v.system] == nil {
 				b.networks[v.system] = map[string][]string{}

@@ -55,7 +55,7 @@ var Blocks = byName(
 		{"overlap", "what to do if a run is due while another is still running: `\"skip\"` or `\"queue\"`", `"queue"`, "`\"skip\"`"},
 		{"instances", "on how many nodes it runs: a number, or `\"all\"`", `3`, "1"},
 		{"per_node", "how many instances run on each of these nodes: a number, or `\"cores\"`. See [One process for each core](SERVICES.md#one-process-for-each-core)", `"cores"`, "1"},
-		{"replicas", "of type `postgresql`: how many other nodes keep a synchronous standby", `1`, "0"},
+		{"replicas", "of type `postgresql`, or of an image with `database = \"postgresql\"`: how many other nodes keep a synchronous standby", `1`, "0"},
 		{"strict", "with `replicas`: commits wait while there is no replica", `true`, "`false`"},
 		{"version", "of type `postgresql`: the major version. Raising it upgrades the data", `17`, "that of the data; at first the newest that enough nodes have"},
 		{"exclusive", "at most one instance runs anywhere, even during a network partition: see [STATE.md](STATE.md)", `true`, "services with managed state, and those that use their files"},

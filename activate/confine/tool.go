@@ -1,0 +1,59 @@
+package confine
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file is for helper programs from an image, which the agent starts on a thread that ends with them.
+
+// CoverWithMemory gives the calling thread mounts of its own, and an empty file system at dir.
+func CoverWithMemory(dir string) error {
+	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
+		return err
+	}
+	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+		return err
+	}
+	return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755")
+}
+
+// Become is Make for the calling thread, which cannot return. Its children gain no privileges.
+func (r Root) Become(owner *os.File, u User) error {
+	ns, err := r.build(owner, u)
+	if err != nil {
+		return fmt.Errorf("make the root directory of an image: %w", err)
+	}
+	return errors.Join(ns.Close(), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
+}
+
+// rootMaps has the results of AsRoot, by user and group.
+var rootMaps sync.Map
+
+// AsRoot returns the owner for Become, which stays open; nil if the machine has no user namespaces.
+func AsRoot(u User) *os.File {
+	key := [2]uint32{u.UID, u.GID}
+	known, _ := rootMaps.Load(key)
+	if ns, ok := known.(*os.File); ok {
+		return ns
+	}
+	holder := exec.Command("/bin/sh", "-c", "read line") // only a new process can make the namespace
+	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER,
+		UidMappings: []syscall.SysProcIDMap{{HostID: int(u.UID), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: int(u.GID), Size: 1}}}
+	input, err := holder.StdinPipe()
+	if err != nil || holder.Start() != nil {
+		return nil
+	}
+	defer func() { _, _ = input.Close(), holder.Wait() }()
+	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", holder.Process.Pid))
+	if err == nil {
+		rootMaps.Store(key, ns)
+	}
+	return ns
+}

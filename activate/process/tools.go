@@ -1,0 +1,101 @@
+package process
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Image is that of a database server whose programs another module runs.
+type Image struct {
+	database.Server
+	in    activate.Instance // with the image's defaults
+	files *rootfs.FS
+}
+
+// OpenImage reads the image of an instance that names its engine.
+func OpenImage(in activate.Instance) (*Image, error) {
+	filled, _, err := asImageSays(in)
+	if err != nil {
+		return nil, fmt.Errorf("read the image of %q: %w", in.Service, err)
+	}
+	server, ok := recognise(in)
+	if _, inside := server.PlaceInVolume(); !ok || !inside {
+		return nil, fmt.Errorf("the data directory %s is in no volume that it can write: mount one there", cmp.Or(server.DataDir, "of "+in.Service))
+	}
+	files, err := filesOf(in)
+	return &Image{server, filled, files}, err
+}
+
+// Env returns the variables of the image and the model.
+func (m *Image) Env() map[string]string { return maps.Clone(m.in.Spec.Env) }
+
+// Find returns the path of a program in the image.
+func (m *Image) Find(program string) (string, error) {
+	argv, err := resolveIn(m.in, []string{program}, []string{"PATH=" + cmp.Or(m.in.Spec.Env["PATH"], defaultPath)})
+	if err != nil {
+		return "", err
+	}
+	return argv[0], nil
+}
+
+// HasDir reports whether the image has a directory.
+func (m *Image) HasDir(name string) bool {
+	info, err := m.files.Stat(name)
+	return err == nil && info.IsDir()
+}
+
+// toolsDir is covered by a file system in memory, which only the tool's thread sees. So a tool leaves nothing behind.
+const toolsDir = "/etc"
+
+// Enter returns a runner.Command's Enter for a program of the image. It sees the service's mounts and binds, and no other
+// files of the machine. A bind whose source is missing is left out.
+func (m *Image) Enter(binds ...confine.Bind) func() error {
+	return func() error {
+		id, err := identify(m.in)
+		if err != nil || id.user == nil {
+			return cmp.Or(err, errors.New("only an agent of root can run an image"))
+		}
+		user := confine.User{UID: id.user.UID, GID: id.user.GID}
+		owner := confine.AsRoot(user)
+		if err := confine.CoverWithMemory(toolsDir); err != nil {
+			return err
+		}
+		root, err := m.furnishTool(id.user)
+		if err != nil {
+			return fmt.Errorf("prepare the image of %q: %w", m.in.Service, err)
+		}
+		for _, b := range binds {
+			if _, err := os.Lstat(b.From); err == nil {
+				root.Binds = append(root.Binds, b)
+			}
+		}
+		return root.Become(owner, user)
+	}
+}
+
+func (m *Image) furnishTool(user *keeper.User) (*confine.Root, error) {
+	in := m.in
+	in.RunDir, in.LogDir, in.StateDir, in.Spec.StateAt = toolsDir+"/run", toolsDir+"/log", toolsDir+"/state", m.DataDir
+	in.Secrets, in.SecretsDir = nil, ""
+	mounts := in.Spec.Launch.Binds.List()
+	for i := range mounts {
+		mounts[i].Subpath = cmp.Or(mounts[i].Subpath, ".") // hard links cannot leave their file system
+	}
+	in.Spec.Launch.Binds = state.BindsOf(mounts)
+	_, root, err := place(in)
+	if err != nil {
+		return nil, err
+	}
+	root.Dir = "/"
+	return root, makeDirs(in, user)
+}

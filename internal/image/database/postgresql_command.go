@@ -1,0 +1,44 @@
+package database
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// shortOptions are those of postgres that stand for a setting and take a value.
+var shortOptions = map[byte]string{'B': "shared_buffers", 'D': "data_directory", 'h': "listen_addresses", 'k': "unix_socket_directories",
+	'N': "max_connections", 'p': "port", 'S': "work_mem"}
+
+// Arguments returns the server's program and its options.
+func (s Server) Arguments() []string { return slices.Clone(s.args) }
+
+// PostgreSQLSettings returns the settings in the command, by their names in lower case. The command must do nothing else.
+func (s Server) PostgreSQLSettings() (map[string]string, error) {
+	if s.scripted || len(s.args) == 0 || EngineOf(s.args[0]) != state.EnginePostgreSQL {
+		return nil, errors.New("with replicas, its command must be postgres and options, and no script")
+	}
+	all := map[string]string{}
+	for args := s.args[1:]; len(args) > 0; args = args[1:] {
+		written := args[0]
+		if len(written) < 2 || written[0] != '-' {
+			return nil, fmt.Errorf("%.40q in its command is no option of postgres", written)
+		}
+		option, value := written[1], written[2:]
+		if value == "" && len(args) > 1 {
+			value, args = args[1], args[1:]
+		}
+		name, ok := shortOptions[option]
+		if option == 'c' || option == '-' {
+			name, value, ok = strings.Cut(value, "=")
+		}
+		if !ok {
+			return nil, fmt.Errorf("with replicas, write the option %.40q of its command as -c NAME=VALUE", written)
+		}
+		all[strings.ToLower(strings.ReplaceAll(name, "-", "_"))] = value
+	}
+	return all, nil
+}

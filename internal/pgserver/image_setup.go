@@ -1,0 +1,56 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+const (
+	// setupModule is the keeper's prefix for entry points that fill new data.
+	setupModule = Type + "-setup"
+	// setupTimeout is the least time for that. Their scripts may load a dump.
+	setupTimeout = 30 * time.Minute
+)
+
+// runEntryPoint has the image fill an empty PGDATA. The server with which the entry point ends has no port, and is shut down.
+func (m *Module) runEntryPoint(ctx context.Context, fresh Server) error {
+	in := fresh.Process()
+	in.Spec.Command, in.Spec.Args, in.Spec.Dir = fresh.In.Spec.Command, []string{"-c", "listen_addresses="}, fresh.In.Spec.Dir
+	in.Spec.Launch.Bare, in.Spec.Launch.Own, in.Spec.Ports, in.Spec.Closed, in.Exclusive = fresh.In.Spec.Launch.Bare, "", nil, nil, false
+	err := m.setups.Launch(ctx, in)
+	if err == nil {
+		err = m.awaitEntryPoint(ctx, fresh.Layout, in)
+	}
+	if err != nil {
+		in.Spec.Grace = time.Second
+	}
+	if err = cmp.Or(err, m.setups.Stop(context.WithoutCancel(ctx), in)); err != nil {
+		return err
+	}
+	_, err = fresh.recoverData(ctx, true)
+	return err
+}
+
+// awaitEntryPoint waits until the entry point has become the server. One that it runs for its scripts is another process.
+func (m *Module) awaitEntryPoint(ctx context.Context, fresh Layout, in activate.Instance) error {
+	within := max(in.Spec.ReadyWithin(), setupTimeout)
+	for began := time.Now(); time.Since(began) < within; wait.For(ctx, pollPause(began)) {
+		r, launched, err := m.setups.Launched(ctx, in)
+		switch pid, status := fresh.postmaster(); {
+		case err != nil || !launched:
+			return cmp.Or(err, errors.New("the entry point ended with the keeper"))
+		case r.Exit != nil:
+			output, _ := m.setups.Output(ctx, in) // the error is of use without it
+			return &activate.ExitedError{Exit: *r.Exit, Output: output, Cause: "if its entry point needs root, deploy it once without replicas"}
+		case pid == r.PID && status == "ready":
+			return nil
+		}
+	}
+	return fmt.Errorf("the entry point did not exec the server within %v: deploy it once without replicas", within)
+}

@@ -1,0 +1,96 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+)
+
+// placeFile has the path of PGDATA in the volume for which the server stands in.
+const placeFile = "place"
+
+var _ activate.VolumeServer = (*Module)(nil)
+
+// CheckVolume implements activate.VolumeServer.
+func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir string) error {
+	s, err := Open(ctx, in)
+	if err != nil || firstFileBeside(dir, "") == "" {
+		return err
+	}
+	if dir, err = s.dataIn(dir); err != nil {
+		return err
+	}
+	if spaces, _ := os.ReadDir(filepath.Join(dir, "pg_tblspc")); len(spaces) > 0 {
+		return errors.New("they have tablespaces, which replicas do not support: move the tables to pg_default, and drop those")
+	}
+	version, err := statedir.ReadFile(filepath.Join(dir, versionFile), maxNote)
+	return cmp.Or(err, s.checkImageOpens(pglocal.Major(string(version))))
+}
+
+// dataIn returns the data directory in a payload, which for an image may be its whole volume.
+func (s Server) dataIn(dir string) (string, error) {
+	if _, err := os.Lstat(filepath.Join(dir, versionFile)); err == nil || s.image == nil {
+		return dir, nil
+	}
+	if other := firstFileBeside(dir, s.image.place); other != "" {
+		return "", fmt.Errorf("the volume has %.200q outside the data directory %s, and replicas keep only that: move the file", other, s.image.DataDir)
+	}
+	data := filepath.Join(statedir.RealPath(dir), s.image.place)
+	if resolved, err := filepath.EvalSymlinks(data); err != nil || resolved != data {
+		return "", fmt.Errorf("the volume has no directory %q, or a link in its place", s.image.place)
+	}
+	return data, nil
+}
+
+// firstFileBeside returns a regular file in dir that is neither hidden nor below place; "" if there is none.
+func firstFileBeside(dir, place string) (found string) {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error { // what it cannot read counts as a file
+		skipped := name == place || name != "." && strings.HasPrefix(path.Base(name), ".")
+		switch {
+		case err != nil || e.Type().IsRegular() && !skipped:
+			found = name
+			return fs.SkipAll
+		case e.IsDir() && skipped:
+			return fs.SkipDir
+		}
+		return nil
+	})
+	return found
+}
+
+// FillVolume implements activate.VolumeServer. Without Isonomia, the slots of replicas would keep WAL until the disk is full.
+func (m *Module) FillVolume(stateDir, dir string) error {
+	l := Layout(stateDir)
+	if role, err := l.Role(); err != nil || role != engine.Primary || l.Runs() {
+		return cmp.Or(err, errors.New("they are in use, or have not been the primary's yet: let the server start once more with replicas"))
+	}
+	place, err := os.ReadFile(l.Conf(placeFile))
+	if err != nil {
+		return err
+	}
+	data := filepath.Join(dir, string(place))
+	if err := errors.Join(os.MkdirAll(data, 0o755), os.Chmod(data, 0o700)); err != nil {
+		return err
+	}
+	ours := func(name string) bool {
+		return name != keptAlteredFile && strings.HasPrefix(strings.TrimPrefix(name, "pg_replslot/"), "isonomia_") || name == alteredFile+".tmp" || name == pidFile
+	}
+	if _, err := (statedir.Mirror{Never: func(string) bool { return false }, Leave: ours}).Copy(l.Data(), data); err != nil {
+		return err
+	}
+	if err := os.Rename(filepath.Join(data, keptAlteredFile), filepath.Join(data, alteredFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

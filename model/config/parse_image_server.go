@@ -1,0 +1,115 @@
+package config
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// An image of PostgreSQL with replicas is written like any other, and then becomes a server of type postgresql.
+
+const postgreSQLPort = 5432
+
+// IsImageServer reports whether the service is a server with replicas whose programs are in an image.
+func (s *Service) IsImageServer() bool { return s.Replicates() && s.Run != nil && s.Run.Launch.Image }
+
+// DataVolume is that of the service's instances: see state.InstanceSpec.
+func (s *Service) DataVolume() string {
+	switch {
+	case s.Type == types.Volume:
+		return s.Name
+	case s.IsImageServer():
+		return s.Run.Launch.Binds.FirstShared()
+	}
+	return ""
+}
+
+// VolumeHolder returns the service that has the data of a shared volume; nil if there is none.
+func (m *Model) VolumeHolder(volume string) *Service {
+	if i := slices.IndexFunc(m.Services, func(s *Service) bool { return s.DataVolume() == volume }); i >= 0 && volume != "" {
+		return m.Services[i]
+	}
+	return nil
+}
+
+// asImageServer drops what the server's module decides: its isolation, user, health check and restarts.
+func (p *parser) asImageServer(d *serviceDecl, c content) {
+	d.Type, d.isContainer, d.Health, d.Update, d.Run.User = types.PostgreSQLServer, false, nil, Update{}, ""
+	l := &d.Run.Launch
+	l.Container = state.Container{MemoryLimit: l.Container.MemoryLimit, CoresLimit: l.Container.CoresLimit, LocalTime: l.Container.LocalTime}
+	l.Supervision, l.StopSignal = state.Supervision{NoImageHealth: true}, ""
+	d.hasState = d.State != nil
+	defaultState(d)
+	if a := c.has("version"); a != nil {
+		p.rep.fail(a.nameAt, "Remove it.", "service %q has the version of its image", d.Name)
+	}
+	for _, path := range l.Writes() {
+		p.rep.fail(d.Run.Range, "Mount it read-only. To bring data from there, use a volume and deploy --import.",
+			"service %q has replicas, and cannot write to %s, which only one node has", d.Name, path)
+	}
+	p.imageServerPort(d)
+}
+
+func (p *parser) imageServerPort(d *serviceDecl) {
+	p.closeServerPort(d)
+	port := d.Ports[0]
+	port.To = cmp.Or(port.To, postgreSQLPort)
+	if d.Network == nil {
+		return
+	}
+	for item := range strings.FieldsSeq(string(d.Network.Publish[port.Name])) {
+		host, _, _ := strings.Cut(item, "/")
+		if at, err := netip.ParseAddr(host); err == nil && !at.IsLoopback() && !at.IsUnspecified() {
+			p.rep.fail(port.Range, "Remove the address: the port is open at that of the primary's node.", "service %q has replicas, and cannot stay at %s", d.Name, at)
+		}
+	}
+	d.Network.Publish, d.Network.Internal = nil, false
+}
+
+// absorbVolumes takes the shared volumes out of the model for which servers stand in.
+func (p *parser) absorbVolumes() {
+	for _, name := range p.serviceNames() {
+		d := p.services[name]
+		if d == nil || !d.IsImageServer() {
+			continue
+		}
+		switch all := slices.DeleteFunc(slices.Clone(d.binds), func(b bindDecl) bool { return !b.IsVolume() }); {
+		case len(all) > 1:
+			p.rep.fail(all[1].at, "Keep the one with the data. Files of the project can be mounted read-only.",
+				"service %q has replicas, and so only one volume, not both %s and %s", name, all[0].At, all[1].At)
+		case len(all) == 1 && all[0].Shared != "":
+			p.absorbVolume(d, all[0])
+		}
+	}
+}
+
+func (p *parser) absorbVolume(d *serviceDecl, b bindDecl) {
+	v := p.services[b.Shared]
+	if v == nil || v.Type != types.Volume {
+		p.useVolume(d, &b) // reports that
+		return
+	}
+	if len(v.Packages) > 0 || !v.State.Managed {
+		p.rep.fail(v.Range, "Remove that. Existing data come in by deploy --import; a project of an earlier release needs --retranslate.",
+			"volume %q has the data of replicas, and cannot have a package or managed = false", v.Name)
+	}
+	for _, other := range p.model.Services {
+		for _, use := range p.services[other.Name].binds {
+			if use.Shared == v.Name && other.Name != d.Name {
+				p.rep.fail(use.at, "Remove the mount, and connect to the server instead.", "%q has replicas, so %q cannot mount its volume", d.Name, other.Name)
+				return
+			}
+		}
+	}
+	if own := *d.State; !d.hasState {
+		d.State, d.takeOverAt = v.State, v.takeOverAt
+		d.State.Replicas, d.State.Strict, d.State.Copies = own.Replicas, own.Strict, max(own.Copies, v.State.Copies)
+	}
+	d.State.Freeze = false
+	delete(p.services, v.Name)
+	p.model.Services = slices.DeleteFunc(p.model.Services, func(s *Service) bool { return s == v.Service })
+}

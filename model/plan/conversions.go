@@ -1,0 +1,68 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// This file composes the conversions of model/state/conversion.go.
+
+// conversionSource returns the component with whose data a service begins; "" if there is none.
+func (in Compose) conversionSource(s *config.Service) string {
+	volume := s.DataVolume()
+	imports := func(r state.Return) bool { return r.Service == s.Name && isImport(r) }
+	if volume == "" || !isManaged(s) || slices.ContainsFunc(in.Returns, imports) {
+		return ""
+	}
+	return in.State.ConvertsFrom(in.component(s), volume)
+}
+
+// convertsElsewhere returns why a node cannot convert the data of a service; "" if it can, or there are none to convert.
+func (in Compose) convertsElsewhere(s *config.Service, id string) string {
+	source := in.conversionSource(s)
+	if holder := in.State.Custody.At(source).Node; source != "" && holder != id {
+		return fmt.Sprintf("its data gain or lose their replicas on %s, and can move only in a later deploy", in.State.NodeName(holder))
+	}
+	return ""
+}
+
+// checkConversions refuses those that could not be carried out.
+func (c *composer) checkConversions() {
+	if c.in.Adapt {
+		return
+	}
+	for _, s := range c.services {
+		if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
+			c.fail(s.Range, fmt.Sprintf("service %q is an image with replicas, which not all nodes support yet", s.Name), upgradeHint)
+		}
+		if had := c.in.State.Replication.At(c.in.component(s)).Volume; had != "" && had != s.DataVolume() {
+			c.fail(s.Range, fmt.Sprintf("service %q has the data of %s, and cannot change its volume while it has replicas", s.Name, had),
+				"Keep that volume, or deploy it without replicas first.")
+		}
+		source := c.in.conversionSource(s)
+		_, holder, _ := state.SplitCustodyKey(source)
+		switch held := c.in.State.Custody.At(source); {
+		case source == "":
+		case slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }):
+			c.fail(s.Range, fmt.Sprintf("the data of %q are in %s now, and cannot also go back to a snapshot", s.Name, holder),
+				fmt.Sprintf("Roll back without --with-state, and then: isonomia restore %s.", s.Name))
+		case held.Node == "" || held.Wanted != "":
+			c.fail(s.Range, fmt.Sprintf("the data for %q are in a snapshot of %s, which is not restored yet", s.Name, holder),
+				"Deploy without changing replicas first.")
+		}
+	}
+}
+
+// keepsApart reports whether a service can run although a component of another type has data under its name.
+func (in Compose) keepsApart(s *config.Service, component string) bool {
+	_, _, was := state.SplitCustodyKey(component)
+	if volume := in.State.Replication.At(component).Volume; volume != "" {
+		return in.Model.VolumeHolder(volume) != nil
+	}
+	hasOtherVolumes := was == types.Process && s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
+	return hasOtherVolumes || was == types.PostgreSQLServer && !isManaged(s)
+}

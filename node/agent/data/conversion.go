@@ -1,0 +1,76 @@
+package data
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+// closePatience is how long the programs of a volume may take to end, if their node was down when they were told to.
+const closePatience = 30 * time.Second
+
+// CheckConversion returns an error if Convert would fail. The source may still be in use.
+func CheckConversion(ctx context.Context, from, to Target) error {
+	dir, _, err := statedir.Place(from.Instance.StateDir).Find()
+	if err != nil || dir == "" {
+		return cmp.Or(err, fmt.Errorf("%s has none", from.Instance.StateDir))
+	}
+	if server, ok := to.Module.(activate.VolumeServer); ok {
+		if err := server.CheckVolume(ctx, to.Instance, dir); err != nil {
+			return err
+		}
+	}
+	var size int64
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // files come and go, and an estimate will do
+		if err == nil {
+			if info, err := e.Info(); err == nil {
+				size += info.Size()
+			}
+		}
+		return ctx.Err()
+	})
+	return disk.RoomFor(dir, size)
+}
+
+// Convert replaces the state of a stopped target with a copy of another's. Each is a volume or an activate.VolumeServer.
+func (d *Store) Convert(ctx context.Context, from, to Target) error {
+	defer d.stages.Lock(string(to.Stage))()
+	dir, err := to.Stage.empty("converted")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = statedir.Remove(dir) }() // or else Sweep does
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if server, ok := from.Module.(activate.VolumeServer); ok {
+		err = server.FillVolume(from.Instance.StateDir, dir)
+	} else {
+		err = copyVolume(ctx, from, dir)
+	}
+	if err != nil {
+		return err
+	}
+	return to.Module.Load(ctx, to.Instance, activate.Payload{Dir: dir})
+}
+
+func copyVolume(ctx context.Context, from Target, dir string) error {
+	if err := statedir.Place(from.Instance.StateDir).Close(ctx, closePatience); err != nil {
+		return err
+	}
+	p, err := from.Module.Dump(ctx, from.Instance, "", true)
+	if err != nil {
+		return err
+	}
+	none := func(string) bool { return false }
+	_, err = statedir.Mirror{Never: none, Leave: none}.Copy(p.Dir, dir)
+	return err
+}
