@@ -121,21 +121,25 @@ type composeEngine interface {
 	run(project, verb, service string, command ...string) Result
 }
 
-// dockerEngine is Debian's Docker on the first node of a cluster without agents.
+// dockerEngine is Debian's Docker on the first node of a cluster.
 type dockerEngine struct{ c *Cluster }
 
 func startDockerEngine(t testing.TB, registry http.Handler) dockerEngine {
+	return startDockerOn(t, New(t, 2, WithAgent("/bin/false"), WithoutInvariants()), registry)
+}
+
+func startDockerOn(t testing.TB, c *Cluster, registry http.Handler) dockerEngine {
 	compose, err := exec.LookPath("docker-compose")
 	daemon, err2 := exec.LookPath("dockerd")
 	if err := errors.Join(err, err2); err != nil {
 		testkit.Missing(t, "%v (make compose-apps)", err)
 	}
-	d := dockerEngine{New(t, 2, WithAgent("/bin/false"), WithoutInvariants())}
+	d := dockerEngine{c}
 	d.c.AddProgram(compose, "docker-compose")
 	serveImages(t, d.c.Node(0), registry)
 	// Of the control groups of version 1, a node has fewer than Docker needs.
 	const onlyVersion2 = `cd /sys/fs/cgroup; if [ -d unified ]; then mount --bind unified .; fi; cd /; exec "$0" "$@"`
-	task, err := d.c.Node(0).Spawn(nil, "/bin/sh", "-ec", onlyVersion2, daemon, "--log-level", "warn", "--host", dockerSocket, "--data-root", nodeDir+"/data/docker")
+	task, err := d.c.Node(0).Spawn(nil, "/usr/bin/unshare", "--mount", "/bin/sh", "-ec", onlyVersion2, daemon, "--log-level", "warn", "--host", dockerSocket, "--data-root", binDir+"/docker-data")
 	succeeded(t, err)
 	Await(t, "dockerd", smokeTimeout, func() error {
 		select {
@@ -154,6 +158,14 @@ func (d dockerEngine) compose(env []string, args ...string) Result {
 	ctx, cancel := context.WithTimeout(context.Background(), appsTimeout)
 	defer cancel()
 	return d.c.Node(0).machine.run(ctx, allSpaces, binDir+"/docker-compose", args, append(env, "DOCKER_HOST="+dockerSocket, "DOCKER_CONFIG=/tmp/docker"))
+}
+
+// isonomia runs the command line on Docker's machine, where it sees Docker's files and processes.
+func (d dockerEngine) isonomia(args ...string) Result {
+	ctx, cancel := context.WithTimeout(context.Background(), appsTimeout)
+	defer cancel()
+	return d.c.Node(0).machine.run(ctx, allSpaces, binDir+"/isonomia", args,
+		[]string{"DOCKER_HOST=" + dockerSocket, "ISONOMIA_NODE=" + dataDir + "/" + filepath.Base(d.c.Node(0).Socket()), "XDG_CACHE_HOME=" + binDir + "/cache"})
 }
 
 func (d dockerEngine) cluster() *Cluster { return d.c }

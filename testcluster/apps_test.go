@@ -3,11 +3,14 @@
 package testcluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -66,47 +69,69 @@ type runningApp struct {
 	seen string
 }
 
-// TestComposeApps runs the same files under Docker and on three nodes, and then takes the nodes away.
+// TestComposeApps begins under Docker, moves in with its data, and then takes the nodes away. All along, the applications must
+// look as they did under Docker.
 //
 //soak:docker
 func TestComposeApps(t *testing.T) {
 	soak.Only(t)
 	Require(t)
-	images, underDocker := appImages(t), map[string]string{}
-	t.Run("docker", func(t *testing.T) {
-		apps := eachApp(t, "up", appsOn(startDockerEngine(t, images)), func(a *runningApp, t *testing.T) {
-			a.start(t)
-			a.update(t)
-		})
-		for _, a := range apps {
-			underDocker[a.name] = a.seen
-		}
+	t.Setenv(RaceEnv, "0") // under the detector, packing these images takes more than ten minutes
+	images := appImages(t)
+	e := isonomiaEngine{Start(t, 3, WithoutInvariants())} // they ask test services
+	docker := startDockerOn(t, e.c, images)
+	apps := eachApp(t, "docker", appsOn(docker), func(a *runningApp, t *testing.T) {
+		a.start(t)
+		a.update(t)
 	})
-	t.Run("isonomia", func(t *testing.T) {
-		t.Setenv(RaceEnv, "0")                                // under the detector, packing these images takes more than ten minutes
-		e := isonomiaEngine{Start(t, 3, WithoutInvariants())} // they ask test services
-		serveImages(t, e.c.Node(0), images)
-		apps := eachApp(t, "up", appsOn(e), (*runningApp).start)
-		for _, a := range apps {
-			if want, ran := underDocker[a.name]; ran && a.seen != want {
-				t.Errorf("%s:\n%s\nunder Docker:\n%s", a.name, a.seen, want)
-			}
-		}
-		apps = eachApp(t, "update", apps, (*runningApp).update)
-		apps = e.drain(t, apps)
-		apps = e.powerOff(t, apps)
-		if len(apps) == 0 {
-			return
-		}
-		key := addSiteRemote(t, e.c.Up()[0])
-		deployed(t, e.cli(nil, "backup", "run"))
-		e.c = replaceSite(t, e.c, 2)
-		deployed(t, e.cli(nil, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"))
-		eachApp(t, "recover", apps, func(a *runningApp, t *testing.T) {
-			a.engine = e
-			a.intact(t)
-		})
+	apps = eachApp(t, "move-in", apps, func(a *runningApp, t *testing.T) { a.moveIn(t, docker, e) })
+	apps = eachApp(t, "update", apps, (*runningApp).update)
+	apps = eachApp(t, "replicas", apps, (*runningApp).addReplica)
+	apps = e.powerOff(t, e.drain(t, apps))
+	if len(apps) == 0 {
+		return
+	}
+	key := addSiteRemote(t, e.c.Up()[0])
+	deployed(t, e.cli(nil, "backup", "run"))
+	e.c = replaceSite(t, e.c, 2)
+	deployed(t, e.cli(nil, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"))
+	eachApp(t, "recover", apps, func(a *runningApp, t *testing.T) {
+		a.engine = e
+		a.intact(t)
+		deployed(t, e.cli(nil, "undeploy", "--system", a.name, "--delete-state", "--yes"))
 	})
+	serveImages(t, e.c.Up()[0], images)
+	eachApp(t, "anew", appsOn(e), (*runningApp).start)
+}
+
+// moveIn takes the steps of docs/COMPOSE.md, after one try that forgets to stop Docker.
+func (a *runningApp) moveIn(t *testing.T, from dockerEngine, to isonomiaEngine) {
+	project := filepath.Join(binDir, a.name)
+	deployed(t, from.isonomia("plan", "--from-docker", project))
+	if r := from.isonomia("deploy", "--from-docker", "--yes", project); r.Code == ExitDone || !strings.Contains(r.Stderr, "being written") {
+		t.Fatalf("while Docker runs it: %s%s", r.Stdout, r.Stderr)
+	}
+	deployed(t, from.compose(nil, "--project-directory", project, "stop"))
+	r := from.isonomia("deploy", "--from-docker", "--yes", project)
+	deployed(t, r)
+	t.Log(r.Stdout, r.Stderr)
+	a.engine = to
+	a.intact(t)
+}
+
+// addReplica adds the line to an image of PostgreSQL, which then is no container.
+func (a *runningApp) addReplica(t *testing.T) {
+	const image = "image: localhost:5000/postgres:1\n"
+	file := filepath.Join(a.engine.cluster().bin, a.name, a.file)
+	text, err := os.ReadFile(file)
+	if succeeded(t, err); !bytes.Contains(text, []byte(image)) {
+		return
+	}
+	a.scripts = maps.Clone(a.scripts)
+	delete(a.scripts, a.store)
+	a.seen = a.observe(t)
+	succeeded(t, os.WriteFile(file, bytes.Replace(text, []byte(image), []byte(image+"    x-isonomia: {database: {replicas: 1}}\n"), 1), 0o644))
+	a.update(t)
 }
 
 func appsOn(e composeEngine) (apps []*runningApp) {

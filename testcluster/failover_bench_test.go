@@ -58,6 +58,23 @@ func BenchmarkPostgreSQLFailedDisk(b *testing.B) {
 	m.report(b)
 }
 
+// BenchmarkPostgreSQLImagePowerOff cuts the power of a server from an image and of one from the node's programs, at the same moment.
+func BenchmarkPostgreSQLImagePowerOff(b *testing.B) {
+	setup := measuredSetup
+	setup.image = true
+	image, plain, m := startFailoverLab(b, setup, WithoutInvariants()), startFailoverLab(b, measuredSetup, WithoutInvariants()), medians{}
+	for range benchRounds {
+		imageOff, plainOff := image.timeOutage(image.primary.PowerOff), plain.timeOutage(plain.primary.PowerOff)
+		m.add("image-s", imageOff().Seconds())
+		m.add("plain-s", plainOff().Seconds())
+		image.primary.PowerOn()
+		plain.primary.PowerOn()
+		image.verify()
+		plain.verify()
+	}
+	m.report(b)
+}
+
 // timeOutage strikes a primary. The result waits for the first commit of another server.
 func (j *commitJournal) timeOutage(strike func()) (outage func() time.Duration) {
 	before, began := j.history(), time.Now()

@@ -90,17 +90,25 @@ func firstFindings(bad []string) error {
 type failoverSetup struct {
 	nodes, replicas int
 	strict          bool
+	image           bool // the server's programs are in one
 	path            Path
 	measured        bool // the default take_over, and writers that are quick enough to time a pause
 }
 
 func (s failoverSetup) String() string {
-	return fmt.Sprintf("nodes=%d,replicas=%d,strict=%v,rtt=%v", s.nodes, s.replicas, s.strict, s.path.RoundTrip)
+	return fmt.Sprintf("nodes=%d,replicas=%d,strict=%v,image=%v,rtt=%v", s.nodes, s.replicas, s.strict, s.image, s.path.RoundTrip)
 }
 
 const (
 	shortTakeOver = 2 * time.Second
 	measuredPause = "20ms"
+	imageServer   = `type = "image"
+  image    = "./postgres.tar"
+  database = "postgresql"
+  run {
+    command = ["-c", "max_standby_streaming_delay=-1"]
+    env     = { POSTGRES_USER = "app", POSTGRES_PASSWORD = "hush", POSTGRES_DB = "db" }
+  }`
 )
 
 func (s failoverSetup) model(pin *Node) string {
@@ -112,26 +120,30 @@ func (s failoverSetup) model(pin *Node) string {
 	if dir := testkit.Programs(); dir != "" {
 		programs = fmt.Sprintf(", postgresqlPrograms = %q", dir)
 	}
+	server := fmt.Sprintf("type = \"postgresql\"\nsettings = { max_standby_streaming_delay = -1%s }", programs)
+	data, used, url := `service "db" { type = "postgresql-database" }`, "db", "dep.db.url"
+	if s.image {
+		server, data, used, url = imageServer, "", "postgres", `"postgres://app:hush@postgres/db"`
+	}
 	text := fmt.Sprintf(`
 service "postgres" {
-  type     = "postgresql"
+  %s
   replicas = %d
   strict   = %v
-  settings = { max_standby_streaming_delay = -1%s }
   %s
 }
-service "db" { type = "postgresql-database" }
+%s
 service "writer" {
   type       = "process"
   package    = "./writer"
   instances  = "all"
-  depends_on = ["db"]
+  depends_on = [%q]
   run {
     command = ["bin/pgwriter"]
-    env     = { DATABASE_URL = dep.db.url, PGSSLMODE = "disable", REPORT_URL = %q, PAUSE_KEPT = %q, PAUSE_NEW = "1s" }
+    env     = { DATABASE_URL = %s, PGSSLMODE = "disable", REPORT_URL = %q, PAUSE_KEPT = %q, PAUSE_NEW = "1s" }
   }
 }
-`, s.replicas, s.strict, programs, policy, commitsURL, pause)
+`, server, s.replicas, s.strict, policy, data, used, url, commitsURL, pause)
 	if pin != nil {
 		text += fmt.Sprintf("distribution {\n  pin = { postgres = [%q] }\n}\n", pin.Name)
 	}
@@ -164,6 +176,9 @@ func newFailoverLab(c *Cluster, setup failoverSetup) *failoverLab {
 	postgresBin(c.t)
 	l := &failoverLab{commitJournal: startCommitJournal(c), c: c, setup: setup, dir: c.t.TempDir()}
 	succeeded(c.t, copyProgram(must(c.t, pgWriterOnce), filepath.Join(l.dir, "writer/bin/pgwriter")))
+	if setup.image {
+		makePostgresImages(c.t, l.dir)
+	}
 	c.t.Cleanup(l.explain)
 	return l
 }

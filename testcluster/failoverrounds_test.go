@@ -22,6 +22,7 @@ import (
 var failoverSetups = []failoverSetup{
 	{nodes: 3, replicas: 1},
 	{nodes: 3, replicas: 1, strict: true},
+	{nodes: 3, replicas: 1, image: true},
 	{nodes: 5, replicas: 2},
 	{nodes: 3, replicas: 2, strict: true},
 	{nodes: 3, replicas: 1, path: Path{RoundTrip: 60 * time.Millisecond, Jitter: 10 * time.Millisecond, Mbit: 100}},
@@ -36,7 +37,7 @@ func TestFailoverRounds_Long(t *testing.T) {
 	if os.Getenv(RaceEnv) != "1" && !soak.On() { // else its clusters need the processors for themselves
 		t.Parallel()
 	}
-	setups := soak.Pick(failoverSetups[:2], failoverSetups[3:], failoverSetups)
+	setups := soak.Pick(failoverSetups[:2], failoverSetups[4:], failoverSetups)
 	rounds, seed := soak.Count(t, len(failoverFaults), len(failoverFaults), 100), testkit.Seed(t)
 	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
 	succeeded(t, err)

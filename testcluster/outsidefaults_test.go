@@ -28,6 +28,7 @@ var outsideFaults = map[string]outsideFault{
 	"power-off/leader":    {strike: (*outsideRound).powerOff, victim: leaderHost, hosts: 3},
 	"power-off/database":  {strike: (*outsideRound).powerOff, victim: databaseHost, hosts: 3},
 	"power-off/uploads":   {strike: (*outsideRound).powerOff, victim: uploadsHost, hosts: 3},
+	"power-off/image":     {strike: (*outsideRound).powerOff, victim: imageDatabaseHost, hosts: 3},
 	"partition/leader":    {strike: (*outsideRound).cutOff, victim: leaderHost, hosts: 3},
 	"partition/database":  {strike: (*outsideRound).cutOff, victim: databaseHost, hosts: 3},
 	"partition/uploads":   {strike: (*outsideRound).cutOff, victim: uploadsHost, hosts: 3},
@@ -45,6 +46,8 @@ func firstHost(r *outsideRound) *Node    { return r.hosts[0] }
 func leaderHost(r *outsideRound) *Node   { return r.c.NodeNamed(r.status(notesApp).Leader) }
 func databaseHost(r *outsideRound) *Node { return r.nodeOf(notesApp, "postgres") }
 func uploadsHost(r *outsideRound) *Node  { return r.nodeOf(albumApp, "web") }
+
+func imageDatabaseHost(r *outsideRound) *Node { return r.nodeOf(albumApp, "db") }
 
 func (r *outsideRound) powerOffAll(*Node) (repair func()) {
 	over := r.note(struckFault{name: faultPowerOff, cause: heartbeatMissing})

@@ -83,6 +83,8 @@ func (s *outsideSite) writeProjects() {
 	if len(s.hosts) == 1 {
 		s.owner.edit("notes/services.hcl", `(?m)^ *(instances|replicas) .*\n`, "")
 		s.owner.edit("album/compose.yaml", `  copies: 2\n|, take_over: \w+`, "")
+	} else if os.Getenv(outsideReleaseEnv) == "" {
+		deployed(s.t, s.owner.shell(s.t.Context(), "cd album; ../postgres/image.sh; mv database.yaml compose.override.yaml"))
 	}
 }
 

@@ -91,6 +91,22 @@ func TestRefusedLoginIsNoDamage(t *testing.T) {
 	}
 }
 
+func TestPostgreSQLSettings(t *testing.T) {
+	for command, want := range map[string]string{
+		"postgres": "map[] <nil>",
+		"-c Work_Mem=1MB -cssl=on --log-min-messages=a=b -p 1 -N2": "map[log_min_messages:a=b max_connections:2 port:1 ssl:on work_mem:1MB] <nil>",
+		"postgres -F -c a=b":     `"-F"`,
+		"postgres -c":            `"-c"`,
+		"postgres x":             "no option",
+		"sh -c prepare;postgres": "no script",
+	} {
+		s, _ := Recognise(official("postgres", "", strings.Fields(command)...))
+		if got := fmt.Sprintln(s.PostgreSQLSettings()); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", command, got)
+		}
+	}
+}
+
 func FuzzForeignText(f *testing.F) {
 	f.Add(`exec redis-server --dir "$D" '`, "REDIS0012")
 	f.Add("mysqld --datadir", "60 6160\n")
@@ -100,6 +116,9 @@ func FuzzForeignText(f *testing.F) {
 			if !strings.HasPrefix(s.DataDir, s.Volume.At) {
 				t.Errorf("%s is not in %s", s.DataDir, s.Volume.At)
 			}
+		}
+		if s, ok := Recognise(official("postgres", "", strings.Split(script, " ")...)); ok {
+			_, _ = s.PostgreSQLSettings()
 		}
 		_ = firstFinding(text)
 		for _, table := range quotedTables(text) {

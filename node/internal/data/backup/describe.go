@@ -145,7 +145,7 @@ func describeBackup(remote string, b Backup, damage error) api.Backup {
 // consequences tells the operator of a new writable remote what it does, and does not do.
 func consequences(s *state.State) (warnings []string) {
 	const (
-		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused, as a database in an image always is; offsite = false leaves it out"
+		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused; offsite = false leaves it out"
 		unmanaged = "not backed up, because their state is not managed: %s. If one keeps data, give it a state block"
 		optedOut  = "not backed up, because of offsite = false: %s"
 		carried   = "backed up with their server, despite offsite = false: %s"

@@ -1,0 +1,106 @@
+package plan_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// postgresImage returns an image with a volume, and more in its service.
+func postgresImage(name, more string) string {
+	return fmt.Sprintf(`service "data" { type = "volume" }
+service %q {
+  type     = "image"
+  image    = "postgres:17"
+  database = "postgresql"
+  volume "data" {
+    from = "data"
+    path = "/var/lib/postgresql/data"
+  }
+  %s
+}
+`, name, more)
+}
+
+// convert carries out a generation. No holder of the volume may start without its data, or beside another.
+func convert(t *testing.T, c *modeltest.Cluster, want string) {
+	t.Helper()
+	for range 30 {
+		for _, r := range slices.Backward(c.S.SystemInstances("default")) {
+			if r = c.S.Instances.At(r.Key); r.Key != "" && (r.Service != "broken" || r.Phase != state.Starting) {
+				c.Advance(r)
+			}
+			holders := c.S.VolumeHolders("default", "data")
+			alive := slices.DeleteFunc(c.S.SystemInstances("default"), func(o state.Instance) bool { return o.DataVolume() == "" || !o.Phase.Alive() })
+			if len(holders) != 1 || len(alive) > 1 || len(alive) == 1 && alive[0].Node != c.S.Custody.At(holders[0]).Node {
+				t.Fatalf("the data are in %v, and %d holders are alive: %s", holders, len(alive), c.Where())
+			}
+		}
+	}
+	if got := c.S.VolumeHolders("default", "data")[0]; got != "default/"+want || plan.VolumeStandings(c.S, "default")["data"] != plan.VolumeDeployed {
+		t.Fatalf("the data are in %s, not in %s: %v", got, want, plan.VolumeStandings(c.S, "default"))
+	}
+}
+
+func TestVolumeHasOneHolder(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 3)
+	c.Upgrade()
+	c.Redirect("n1", "n2", "n3")
+	refused := func(model, why string) {
+		t.Helper()
+		if _, diags := c.Compose(model); !strings.Contains(fmt.Sprintf("%+v", []config.Diagnostic(diags)), why) {
+			t.Fatalf("not refused with %q: %v", why, diags)
+		}
+	}
+	plain, replicated := postgresImage("db", ""), postgresImage("db", "replicas = 1")
+	c.Run(plain + modeltest.Pin(`db = ["n2"]`))
+	refused(replicated+modeltest.Pin(`db = ["n3"]`), "only in a later deploy")
+
+	c.Deploy(replicated + modeltest.Service("broken", ""))
+	convert(t, c, "db/postgresql")
+	c.Fail("broken")
+	c.Decide()
+	convert(t, c, "data/volume")
+	c.Settle()
+
+	for _, step := range [][2]string{{replicated, "db/postgresql"}, {postgresImage("renamed", "replicas = 1"), "renamed/postgresql"}, {replicated, "db/postgresql"}} {
+		c.Deploy(step[0])
+		convert(t, c, step[1])
+		c.Settle()
+	}
+	refused(strings.ReplaceAll(replicated, `"data"`, `"other"`), "cannot change its volume")
+	refused(strings.ReplaceAll(plain, `"data"`, `"other"`), "there are data of a postgresql")
+
+	c.Run(modeltest.Service("other", ""))
+	if got := plan.VolumeStandings(c.S, "default")["data"]; got != plan.VolumeKept {
+		t.Fatalf("an undeployed server leaves its volume %q, so an import would replace it", got)
+	}
+	c.Deploy(plain)
+	convert(t, c, "data/volume")
+}
+
+func TestWhatAnImageWithReplicasCannotHave(t *testing.T) {
+	t.Parallel()
+	with := func(more string) string { return postgresImage("db", "replicas = 1\n"+more) }
+	_, reader, _ := strings.Cut(postgresImage("reader", ""), "\n")
+	for want, model := range map[string]string{
+		"only one volume":         with(`volume "dumps" { path = "/dumps" }`),
+		"cannot write to /srv":    with(`run { mounts = ["/srv:/srv"] }`),
+		"version of its image":    with("version = 17"),
+		"cannot have instances":   with("instances = 2"),
+		"cannot stay at 10.0.0.1": with("isolation = \"container\"\nport \"main\" { publish = [\"10.0.0.1/tcp\"] }"),
+		"cannot mount its volume": with("") + reader,
+		"cannot have replicas":    strings.Replace(with(""), `"postgresql"`, `"mysql"`, 1),
+	} {
+		if _, diags := config.ParseKnown(modeltest.Source(model)); !strings.Contains(fmt.Sprintf("%+v", []config.Diagnostic(diags)), want) {
+			t.Errorf("no %q in %v", want, diags)
+		}
+	}
+}
