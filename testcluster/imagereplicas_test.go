@@ -30,7 +30,7 @@ func newShopWithDatabase(t *testing.T, n *Node) shopWithDatabase {
 	makePostgresImages(t, p.dir)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(n.CLI(context.Background(), "logs", "--system", p.system, "db").Stdout)
+			t.Log(tail([]byte(n.CLI(context.Background(), "logs", "--system", p.system, "db").Stdout), reportLines))
 		}
 	})
 	return shopWithDatabase{p}
@@ -93,6 +93,7 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	p.adds("c", "a b c")
 
 	says(t, p.with(withReplica, ""), ExitDone, "it gets replicas")
+	says(t, p.cli("snapshots", "volume-data"), ExitDone, "before it got replicas")
 	first := c.NodeNamed(p.awaitPair(""))
 	p.adds("d", "a b c d")
 	p.prints("db", `psql -U shop -Atc "SELECT count(*) FROM t"; PGPASSWORD= psql -wh 127.0.0.1 -U shop -c "" 2>&1 | grep -o "no password"`, "4 no password")
@@ -123,10 +124,11 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	const line = `x-isonomia: {database: {replicas: 0}, backups: {verify: [sh, -c, "psql -U shop -Atc 'TABLE t' | grep b"]}}`
 	deployed(t, p.with(line, ""))
 	p.adds("a", "a")
-	deployed(t, p.cli("snapshot", "db"))
+	addSiteRemote(t, p.node)
+	deployed(t, cli(t, p.node, "backup", "run"))
 	says(t, p.cli("drill", "db"), ExitFailed, "verify")
 	p.adds("b", "a b")
-	deployed(t, p.cli("snapshot", "db"))
+	deployed(t, cli(t, p.node, "backup", "run"))
 	deployed(t, p.cli("drill", "db"))
 
 	deployed(t, p.with(line, "new: *app"))
@@ -135,7 +137,8 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	p.adds("c", "a b c")
 
 	deployed(t, p.with("", ""))
-	deployed(t, p.cli("snapshot", "volume-data"))
+	says(t, p.cli("rollback", "--with-state", "--yes"), ExitFailed, "cannot also go back")
+	deployed(t, cli(t, p.node, "gc", "--yes"))
 	p.prints("db", "echo kept > /var/lib/postgresql/data/dump.sql", "")
 	says(t, p.with(line, ""), ExitRolledBack, `"dump.sql" outside the data directory`)
 	p.prints("db", "rm /var/lib/postgresql/data/dump.sql", "")

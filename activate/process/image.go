@@ -251,6 +251,9 @@ func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *
 	name := c.User
 	if name == "" || name == "root" { // a program without root's rights should not have root's name
 		name = in.Service
+		if in.Type == types.PostgreSQLServer { // its entry point would become that user, and clients take the name for their role
+			name = "postgres"
+		}
 	}
 	home := cmp.Or(c.Home, "/")
 	out["passwd"] = image.Account(readAccounts(files, "etc/passwd"), name, func(old []string) []string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -76,6 +77,7 @@ func (s Server) inImage(c runner.Command) runner.Command {
 		env = append(env, name+"="+value)
 	}
 	c.View, c.Env = nil, slices.Concat(env, c.Env, []string{"LC_ALL=C", "PGHOST=" + toolSockets, "PGPORT=" + s.image.port})
+	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // or root would open /dev/null where the image decides what that is
 	c.Enter = s.image.Enter(confine.Bind{From: statedir.RealPath(string(s.Layout)), At: string(s.Layout)},
 		confine.Bind{From: s.Data(), At: s.image.DataDir}, confine.Bind{From: s.Sockets(), At: toolSockets})
 	return c

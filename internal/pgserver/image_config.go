@@ -44,7 +44,9 @@ func (s Server) ownedInImage() Settings {
 // inheritedConfig returns the lines that the generated settings override.
 func (s Server) inheritedConfig() string {
 	own := Settings{"include_if_exists": filepath.Join(s.Data(), configFile)}
-	if named := s.image.settings["config_file"]; named != "" {
+	if named := s.image.settings["config_file"]; strings.HasPrefix(named, s.image.DataDir+"/") { // the check of settings has no data
+		own = Settings{"include_if_exists": named}
+	} else if named != "" {
 		own = Settings{"include": named}
 	}
 	const slotLimit = "max_slot_wal_keep_size"

@@ -25,7 +25,7 @@ var _ activate.VolumeServer = (*Module)(nil)
 // CheckVolume implements activate.VolumeServer.
 func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir string) error {
 	s, err := Open(ctx, in)
-	if err != nil || firstFileBeside(dir, "") == "" {
+	if err != nil || s.isUnfilled(dir) {
 		return err
 	}
 	if dir, err = s.dataIn(dir); err != nil {
@@ -34,13 +34,26 @@ func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir stri
 	if spaces, _ := os.ReadDir(filepath.Join(dir, "pg_tblspc")); len(spaces) > 0 {
 		return errors.New("they have tablespaces, which replicas do not support: move the tables to pg_default, and drop those")
 	}
+	if _, err := os.Readlink(filepath.Join(dir, walDir)); err == nil {
+		return fmt.Errorf("their %s is a link: stop the server, and move the directory into its place", walDir)
+	}
 	version, err := statedir.ReadFile(filepath.Join(dir, versionFile), maxNote)
 	return cmp.Or(err, s.checkImageOpens(pglocal.Major(string(version))))
 }
 
+// isUnfilled reports whether dir is the volume of an image that has never started.
+func (s Server) isUnfilled(dir string) bool {
+	return s.image != nil && firstFileBeside(dir, "") == "" && !holdsData(filepath.Join(dir, s.image.place))
+}
+
+func holdsData(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, versionFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // dataIn returns the data directory in a payload, which for an image may be its whole volume.
 func (s Server) dataIn(dir string) (string, error) {
-	if _, err := os.Lstat(filepath.Join(dir, versionFile)); err == nil || s.image == nil {
+	if s.image == nil || holdsData(dir) {
 		return dir, nil
 	}
 	if other := firstFileBeside(dir, s.image.place); other != "" {
@@ -80,7 +93,7 @@ func (m *Module) FillVolume(stateDir, dir string) error {
 		return err
 	}
 	data := filepath.Join(dir, string(place))
-	if err := errors.Join(os.MkdirAll(data, 0o755), os.Chmod(data, 0o700)); err != nil {
+	if err := errors.Join(os.Chmod(dir, 0o755), os.MkdirAll(data, 0o755), os.Chmod(data, 0o700)); err != nil {
 		return err
 	}
 	ours := func(name string) bool {

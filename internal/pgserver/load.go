@@ -45,7 +45,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	}
 	if err = m.Made(in); err == nil {
 		err = s.Replace(func(fresh Server) error {
-			if s.image != nil && firstFileBeside(p.Dir, "") == "" { // a volume that was never filled
+			if s.isUnfilled(p.Dir) {
 				return m.runEntryPoint(ctx, fresh)
 			}
 			_, err := fresh.restore(ctx, p)

@@ -29,6 +29,7 @@ type Cluster struct {
 	S     *state.State
 	Index uint64
 	Data  string // what is in snapshots that are saved from now on; default "state"
+	Image string // the tree of every image; "": none is packed
 }
 
 // NewCluster returns a cluster with the members n1, n2 ..., whose ids are id-n1, id-n2 ...
@@ -97,7 +98,20 @@ func Parse(t Tester, text string) *config.Model {
 }
 
 func (c *Cluster) Compose(text string) (plan.Manifest, config.Diagnostics) {
-	return plan.Compose{State: c.S, System: "default", Model: Parse(c.t, text)}.Run()
+	return plan.Compose{State: c.S, System: "default", Model: Parse(c.t, text), Packages: c.images(text)}.Run()
+}
+
+func (c *Cluster) images(text string) map[string]string {
+	if c.Image == "" {
+		return nil
+	}
+	trees := map[string]string{}
+	for _, s := range Parse(c.t, text).Services {
+		if s.HasImage() {
+			trees[s.Name] = c.Image
+		}
+	}
+	return trees
 }
 
 func (c *Cluster) MustCompose(text string) plan.Manifest {
@@ -117,7 +131,7 @@ func (c *Cluster) Plan(text string) plan.Plan {
 // Deploy commits a model; its instances are planned.
 func (c *Cluster) Deploy(text string) {
 	c.t.Helper()
-	c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), At: Epoch})...)
+	c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
 }
 
 // Settle advances all instances until the newest generation is complete, and then settles the intent.

@@ -30,18 +30,14 @@ func (in Compose) convertsElsewhere(s *config.Service, id string) string {
 	return ""
 }
 
-// checkConversions refuses those that could not be carried out.
+// convertedTimeline begins that of a volume whose data have come from a server. Its earlier snapshots are far behind.
+const convertedTimeline = "converted "
+
+// checkConversions refuses those that could not be carried out, and changes that would leave a database without its data.
 func (c *composer) checkConversions() {
-	if c.in.Adapt {
-		return
-	}
 	for _, s := range c.services {
-		if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
-			c.fail(s.Range, fmt.Sprintf("service %q is an image with replicas, which not all nodes support yet", s.Name), upgradeHint)
-		}
-		if had := c.in.State.Replication.At(c.in.component(s)).Volume; had != "" && had != s.DataVolume() {
-			c.fail(s.Range, fmt.Sprintf("service %q has the data of %s, and cannot change its volume while it has replicas", s.Name, had),
-				"Keep that volume, or deploy it without replicas first.")
+		if !c.in.Adapt && s.HasImage() {
+			c.checkImageServer(s)
 		}
 		source := c.in.conversionSource(s)
 		_, holder, _ := state.SplitCustodyKey(source)
@@ -50,10 +46,33 @@ func (c *composer) checkConversions() {
 		case slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }):
 			c.fail(s.Range, fmt.Sprintf("the data of %q are in %s now, and cannot also go back to a snapshot", s.Name, holder),
 				fmt.Sprintf("Roll back without --with-state, and then: isonomia restore %s.", s.Name))
-		case held.Node == "" || held.Wanted != "":
+		case !c.in.Adapt && (held.Node == "" || held.Wanted != ""):
 			c.fail(s.Range, fmt.Sprintf("the data for %q are in a snapshot of %s, which is not restored yet", s.Name, holder),
 				"Deploy without changing replicas first.")
 		}
+	}
+}
+
+func (c *composer) checkImageServer(s *config.Service) {
+	if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q is an image with replicas, which not all nodes support yet", s.Name), upgradeHint)
+	}
+	if had := c.in.State.Replication.At(c.in.component(s)).Volume; had != "" && had != s.DataVolume() {
+		c.fail(s.Range, fmt.Sprintf("service %q has the data of %s, and cannot change its volume while it has replicas", s.Name, had),
+			"Keep that volume, or deploy it without replicas first.")
+	}
+	old, _ := wantedOf(c.in.State, c.in.System, s.Name)
+	if !old.IsImageServer() || s.IsImageServer() {
+		return
+	}
+	// Nobody could tell beforehand whether the new program finds the data.
+	pkg, _ := s.PackageFor(config.SystemOf(c.in.State.Nodes.At(old.Node).Attributes), c.in.Packages)
+	dropped := func(b state.Bind) bool {
+		return b.Shared != "" && !slices.ContainsFunc(s.Binds(), func(o state.Bind) bool { return o.At == b.At && o.Shared == b.Shared && o.Subpath == b.Subpath })
+	}
+	if pkg != old.Spec.Package || slices.ContainsFunc(old.Spec.Launch.Binds.List(), dropped) {
+		c.fail(s.Range, fmt.Sprintf("service %q gives up its replicas, and cannot get another image or volume in the same deploy", s.Name),
+			"Make one change after the other. If only its tag has moved, deploy that with replicas first.")
 	}
 }
 
@@ -63,6 +82,8 @@ func (in Compose) keepsApart(s *config.Service, component string) bool {
 	if volume := in.State.Replication.At(component).Volume; volume != "" {
 		return in.Model.VolumeHolder(volume) != nil
 	}
-	hasOtherVolumes := was == types.Process && s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
-	return hasOtherVolumes || was == types.PostgreSQLServer && !isManaged(s)
+	if was == types.Process { // those are its image's other volumes
+		return s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
+	}
+	return was == types.PostgreSQLServer && !isManaged(s) && !slices.ContainsFunc(lastDeployed(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)
 }

@@ -14,7 +14,10 @@ import (
 
 // postgresImage returns an image with a volume, and more in its service.
 func postgresImage(name, more string) string {
-	return fmt.Sprintf(`service "data" { type = "volume" }
+	return fmt.Sprintf(`service "data" {
+  type = "volume"
+  state { every = "1h" }
+}
 service %q {
   type     = "image"
   image    = "postgres:17"
@@ -41,6 +44,10 @@ func convert(t *testing.T, c *modeltest.Cluster, want string) {
 			if len(holders) != 1 || len(alive) > 1 || len(alive) == 1 && alive[0].Node != c.S.Custody.At(holders[0]).Node {
 				t.Fatalf("the data are in %v, and %d holders are alive: %s", holders, len(alive), c.Where())
 			}
+			system, service, container := state.SplitCustodyKey(holders[0])
+			if why, _ := plan.Garbage(c.S, c.S.Custody.At(holders[0]).Node, system, service, container); why != "" {
+				t.Fatalf("gc would delete %s: %s", holders[0], why)
+			}
 		}
 	}
 	if got := c.S.VolumeHolders("default", "data")[0]; got != "default/"+want || plan.VolumeStandings(c.S, "default")["data"] != plan.VolumeDeployed {
@@ -52,6 +59,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 3)
 	c.Upgrade()
+	c.Image = "image"
 	c.Redirect("n1", "n2", "n3")
 	refused := func(model, why string) {
 		t.Helper()
@@ -69,6 +77,9 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	c.Decide()
 	convert(t, c, "data/volume")
 	c.Settle()
+	if due, _ := plan.NextSnapshot(c.S, c.Instance("data")); due.After(c.Instance("data").At) {
+		t.Errorf("without replicas, the data have no snapshot until %v", due)
+	}
 
 	for _, step := range [][2]string{{replicated, "db/postgresql"}, {postgresImage("renamed", "replicas = 1"), "renamed/postgresql"}, {replicated, "db/postgresql"}} {
 		c.Deploy(step[0])
@@ -89,7 +100,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 func TestWhatAnImageWithReplicasCannotHave(t *testing.T) {
 	t.Parallel()
 	with := func(more string) string { return postgresImage("db", "replicas = 1\n"+more) }
-	_, reader, _ := strings.Cut(postgresImage("reader", ""), "\n")
+	_, reader, _ := strings.Cut(postgresImage("reader", ""), "\n}\n")
 	for want, model := range map[string]string{
 		"only one volume":         with(`volume "dumps" { path = "/dumps" }`),
 		"cannot write to /srv":    with(`run { mounts = ["/srv:/srv"] }`),

@@ -124,7 +124,7 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 		return fmt.Sprintf("its state is on %s now", s.NodeName(c.Node)), false
 	case c.Node != node && c.From != node: // it is moving from another node
 		return "its state goes elsewhere", false
-	case len(instances) > 0:
+	case len(instances) > 0 || s.AwaitsConversion(state.CustodyKey(system, service, container)):
 		return "", false // it must still be saved, or is needed if the move fails
 	}
 	return "it is not deployed", true

@@ -138,7 +138,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 		components[state.CustodyKey(c.System, s.Name, s.Type)] = true
 	}
 	for _, key := range state.SortedKeys(components) {
-		_, _, typ := state.SplitCustodyKey(key)
+		_, name, typ := state.SplitCustodyKey(key)
 		r := state.RecoveredState{Component: key, ServerSQL: types.Of(typ).Migrates && c.Old.KeepsServerSQL(key)}
 		if c.Old.Custody.Has(key) {
 			r.Snapshots = UsableSnapshots(c.Snapshots, key)
@@ -154,6 +154,9 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 				r.Carrier = c.Old.Custody.At(key).Carrier
 			}
 			c.describeData(r)
+		} else if s := c.model.Service(name); s != nil && c.Old.ConvertsFrom(key, s.DataVolume()) != "" {
+			c.describeData(r)
+			c.services[name].note("it was gaining or losing its replicas: choose an earlier backup")
 		}
 		if r.ServerSQL || r.Carrier != "" || len(r.Snapshots) > 0 {
 			states = append(states, r)

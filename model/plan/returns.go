@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
@@ -159,6 +160,9 @@ func (in Compose) timeline(service, container string) string {
 		if r.Service == service && r.Container == container {
 			return r.Timeline
 		}
+	}
+	if source := in.State.ConvertsFrom(state.CustodyKey(in.System, service, container), service); source != "" && container == types.Volume {
+		return fmt.Sprint(convertedTimeline, in.State.Custody.At(source).Epoch)
 	}
 	return in.State.Custody.At(state.CustodyKey(in.System, service, container)).NextTimeline()
 }

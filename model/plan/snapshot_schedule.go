@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -69,6 +70,9 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 		if s.Policy(r.System, r.Service).Every == 0 {
 			due = later(due, since.Add(notice))
 		}
+	}
+	if strings.HasPrefix(r.Spec.Timeline, convertedTimeline) && last.Timeline != r.Spec.Timeline && !last.At.After(r.At) { // it has lost its replicas
+		due = r.At
 	}
 	ended := r.Phase == state.Sleeping || backedUp && state.RestsWithData(s, r)
 	return due, r.Phase == state.Active || ended && (!ok || last.At.Before(r.At))

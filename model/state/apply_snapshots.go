@@ -86,7 +86,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	switch {
 	case !ok || n.Epoch != c.Epoch || n.Down:
 		return refuse(ErrEpoch, "node %s was marked down or removed since", t.s.NodeName(c.Node))
-	case len(t.s.ServiceInstances(c.System, c.Service)) > 0:
+	case len(t.s.ServiceInstances(c.System, c.Service)) > 0 || t.s.AwaitsConversion(key):
 		return refuse(ErrStale, "%s is deployed", c.Service)
 	case held.Node != c.Node && held.From != c.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)

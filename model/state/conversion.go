@@ -68,6 +68,17 @@ func (s *State) ConversionSource(r InstanceSpec) string {
 	return s.ConvertsFrom(r.CustodyKey(), r.DataVolume())
 }
 
+// AwaitsConversion reports whether a component's data may yet be converted, so that they are no garbage.
+func (s *State) AwaitsConversion(component string) bool {
+	system, _, _ := SplitCustodyKey(component)
+	for r := range s.SystemRefs(system) {
+		if r.Managed && s.ConversionSource(r.InstanceSpec) == component {
+			return true
+		}
+	}
+	return false
+}
+
 // convertible holds unless r begins with the data of another component, and those are elsewhere.
 func convertible(s *State, r Instance) string {
 	source := s.ConversionSource(r.InstanceSpec)
@@ -75,7 +86,7 @@ func convertible(s *State, r Instance) string {
 		return ""
 	}
 	_, service, _ := SplitCustodyKey(source)
-	if held := s.Custody.At(source); held.Node != r.Node || held.Pinned != "" {
+	if held := s.Custody.At(source); held.Node != r.Node || held.Pinned != "" || s.Replication.At(source).Behind {
 		return fmt.Sprintf("its data are those of %s, which are not ready on %s", service, s.NodeName(r.Node))
 	}
 	return ""

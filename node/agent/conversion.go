@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -27,7 +26,7 @@ func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ da
 	return t, err == nil, err
 }
 
-// checkConversion refuses data that r could not take. It saves a volume, whose own snapshots end here.
+// checkConversion refuses data that r could not take.
 func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Instance) error {
 	from, converts, err := a.instances.conversionSource(s, r.InstanceSpec)
 	if !converts {
@@ -40,14 +39,32 @@ func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Ins
 	if err != nil {
 		return stays{fmt.Errorf("it cannot take the data of %s: %w", from.Spec.Service, err)}
 	}
-	if volume, active := reconcile.ActiveOn(s, a.cfg.Node, r.System, from.Spec.Service, types.Volume); active && !s.Policy(r.System, r.Service).NotAtUpgrade {
-		return a.saveVolumeAhead(ctx, volume, s.Systems.At(r.System).Generation)
+	if savesSource(s, r, from) {
+		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // only to shorten saveSource
 	}
-	return nil
+	return ctx.Err()
+}
+
+// savesSource reports whether the source gets a last snapshot. A server has its archive.
+func savesSource(s *state.State, r state.Instance, from data.Target) bool {
+	return from.Spec.Container == types.Volume && !s.Policy(r.System, r.Service).NotAtUpgrade
+}
+
+// saveSource takes that snapshot. A failure stops nothing, since the source's files stay.
+func (a *Agent) saveSource(ctx context.Context, s *state.State, from data.Target) {
+	d, err := a.cfg.States.Dump(ctx, s, from, data.Ended)
+	if err == nil {
+		d.Snapshot.Why = "before it got replicas"
+		_, _, err = a.Catalogue.Add(ctx, d.Snapshot, false)
+	}
+	if err != nil {
+		a.cfg.emit("state-failed", from.Spec, "no last snapshot: %v", err)
+	}
 }
 
 // convert gives r a copy of the data that another component has for it.
-func (i *instances) convert(ctx context.Context, s *state.State, r state.Instance) error {
+func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) error {
+	i := a.instances
 	if s.ConversionSource(r.InstanceSpec) == "" {
 		return nil
 	}
@@ -69,6 +86,9 @@ func (i *instances) convert(ctx context.Context, s *state.State, r state.Instanc
 	}
 	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
 		return fmt.Errorf("take the data of %s: %w", from.Spec.Service, err)
+	}
+	if savesSource(s, r, from) {
+		a.saveSource(ctx, s, from)
 	}
 	return nil
 }

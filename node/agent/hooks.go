@@ -44,7 +44,7 @@ func (a *Agent) startHooks() []hook {
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
 		{"unpack image", a.instances.unpackImage},
-		{"convert", a.instances.convert},
+		{"convert", a.convert},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
 		{"start", a.instances.start},

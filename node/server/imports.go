@@ -2,6 +2,7 @@ package server
 
 import (
 	"archive/tar"
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,9 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 		return nil, n.importError(err)
 	}
 	return api.Import{}, n.importError(n.imports.Begin(snap.CustodyKey(), req.Source, func(ctx context.Context, from io.Reader) (string, error) {
-		return n.storeImport(ctx, snap, from)
+		buffered := bufio.NewReader(from)
+		_, _ = buffered.Peek(1) // before the sender is there, nobody would hear of a failure
+		return n.storeImport(ctx, snap, buffered)
 	}))
 }
 
@@ -87,7 +90,7 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 	if err != nil || offset < 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is no offset", q.Get("offset"))}
 	}
-	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedType(q.Get("server") == "true")), q.Get("source"))
+	u := n.imports.Find(state.CustodyKey(systemOf(q.Get("system")), q.Get("service"), importedType(q.Get("server") != "")), q.Get("source"))
 	if u == nil {
 		return nil, n.importError(resumable.ErrBroken)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/image/database"
 	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -45,6 +46,9 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 		if err = cmp.Or(err, oldErr); err != nil { // a lost image must not block its replacement
 			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
 			continue
+		}
+		if c.New.Replicates && !c.Old.Replicates {
+			was, now = forReplicas(was, now)
 		}
 		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted, Others: []state.Bind{},
 			OldCovers: volumes.Covers(c.Old.Spec.Launch), NewCovers: volumes.Covers(c.New.Spec.Launch)}
@@ -138,4 +142,10 @@ func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
 
 func (n *deploys) answerOrphans(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {
 	return n.orphansHere(c), nil
+}
+
+// forReplicas returns the volumes to compare if an image gets replicas. Only a shared one is converted, and scripts for a new
+// database are no data.
+func forReplicas(was, now []state.Bind) (_, _ []state.Bind) {
+	return slices.DeleteFunc(was, func(b state.Bind) bool { return database.HasInitScripts(b.At) }), slices.DeleteFunc(now, func(b state.Bind) bool { return b.Shared == "" })
 }

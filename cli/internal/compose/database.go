@@ -2,16 +2,11 @@ package compose
 
 import (
 	"github.com/compose-spec/compose-go/v2/types"
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/image/database"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// initScripts is where the images of databases look for what fills a new one. They only read there.
-const initScripts = "/docker-entrypoint-initdb.d"
 
 // isServer reports whether the service is PostgreSQL on Isonomia's replication.
 func (s *service) isServer() bool { return s.database.values != nil }
@@ -46,5 +41,5 @@ func (t *translator) database(s *service) {
 
 // onlyReads reports whether a server's mount needs no :ro to be a package. As a volume it would be a second one.
 func (s *service) onlyReads(v types.ServiceVolumeConfig) bool {
-	return s.isServer() && v.Type == types.VolumeTypeBind && strings.HasPrefix(path.Clean(v.Target)+"/", initScripts+"/")
+	return s.isServer() && v.Type == types.VolumeTypeBind && database.HasInitScripts(v.Target)
 }

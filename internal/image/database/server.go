@@ -86,6 +86,11 @@ func (s Server) PlaceInVolume() (place string, inside bool) {
 	return path.Join(s.Volume.Subpath, below), i == 0
 }
 
+// HasInitScripts reports whether a path is where entry points look for what fills a new database. They only read there.
+func HasInitScripts(at string) bool {
+	return strings.HasPrefix(path.Clean(at)+"/", "/docker-entrypoint-initdb.d/")
+}
+
 // EngineOf returns the engine of a server's program; "" for another program.
 func EngineOf(program string) state.Engine {
 	for name, e := range engines {

@@ -29,7 +29,7 @@ layer server /usr/bin/setpriv /usr/share/zoneinfo/UTC $(ls -d $share/* | grep -v
 # An extension that no node has.
 cp $pg/lib/fuzzystrmatch.so server$pg/lib/own.so
 echo "default_version = '1'" >server$share/extension/own.control
-echo "CREATE FUNCTION soundex(text) RETURNS text AS 'own' LANGUAGE C STRICT;" >server$share/extension/own--1.sql
+echo "CREATE FUNCTION soundex(text) RETURNS text AS 'own' LANGUAGE C STRICT IMMUTABLE;" >server$share/extension/own--1.sql
 tar -C server -rf server.tar .$pg/lib/own.so .$share/extension/own.control .$share/extension/own--1.sql
 save postgres.tar '"Entrypoint": ["/entrypoint"], "Cmd": ["postgres"], "StopSignal": "SIGINT", "Volumes": {"/var/lib/postgresql/data": {}},' '"client.tar", "server.tar"'
 rm -r ../image
