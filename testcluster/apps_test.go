@@ -3,7 +3,6 @@
 package testcluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -112,25 +111,40 @@ func (a *runningApp) moveIn(t *testing.T, from dockerEngine, to isonomiaEngine) 
 		t.Fatalf("while Docker runs it: %s%s", r.Stdout, r.Stderr)
 	}
 	deployed(t, from.compose(nil, "--project-directory", project, "stop"))
-	r := from.isonomia("deploy", "--from-docker", "--yes", project)
+	r := from.isonomia(append([]string{"deploy", "--from-docker", "--yes", project}, a.nameVolume(t, from)...)...)
 	deployed(t, r)
 	t.Log(r.Stdout, r.Stderr)
 	a.engine = to
 	a.intact(t)
 }
 
-// addReplica adds the line to an image of PostgreSQL, which then is no container.
-func (a *runningApp) addReplica(t *testing.T) {
-	const image = "image: localhost:5000/postgres:1\n"
+// insert adds a line to the Compose file, if that has the text before it.
+func (a *runningApp) insert(t *testing.T, after, line string) bool {
 	file := filepath.Join(a.engine.cluster().bin, a.name, a.file)
 	text, err := os.ReadFile(file)
-	if succeeded(t, err); !bytes.Contains(text, []byte(image)) {
+	succeeded(t, err, os.WriteFile(file, []byte(strings.Replace(string(text), after, after+line, 1)), 0o644))
+	return strings.Contains(string(text), after)
+}
+
+// nameVolume gives a name to the anonymous volume of Redis, and returns the flags that import it.
+func (a *runningApp) nameVolume(t *testing.T, d dockerEngine) []string {
+	if !a.insert(t, "/redis:1\n", "    volumes: [\"queue:/data\"]\n") {
+		return nil
+	}
+	a.insert(t, "\nvolumes:\n", "  queue:\n")
+	r := d.c.Node(0).machine.run(t.Context(), allSpaces, "docker", []string{"-H", dockerSocket, "inspect", "-f", "{{(index .Mounts 0).Name}}", a.name + "-task_queue-1"}, nil)
+	deployed(t, r)
+	return []string{"--import", "volume-queue=docker:" + strings.TrimSpace(r.Stdout)}
+}
+
+// addReplica adds the line to an image of PostgreSQL, which then is no container.
+func (a *runningApp) addReplica(t *testing.T) {
+	if !a.insert(t, "/postgres:1\n", "    x-isonomia: {database: {replicas: 1}}\n") {
 		return
 	}
 	a.scripts = maps.Clone(a.scripts)
 	delete(a.scripts, a.store)
 	a.seen = a.observe(t)
-	succeeded(t, os.WriteFile(file, bytes.Replace(text, []byte(image), []byte(image+"    x-isonomia: {database: {replicas: 1}}\n"), 1), 0o644))
 	a.update(t)
 }
 

@@ -111,6 +111,14 @@ const (
   }`
 )
 
+// database returns the service that the writers use.
+func (s failoverSetup) database() string {
+	if s.image {
+		return "postgres"
+	}
+	return "db"
+}
+
 func (s failoverSetup) model(pin *Node) string {
 	policy, pause := fmt.Sprintf("state { take_over = %q }", shortTakeOver), "200ms"
 	if s.measured {
@@ -121,9 +129,9 @@ func (s failoverSetup) model(pin *Node) string {
 		programs = fmt.Sprintf(", postgresqlPrograms = %q", dir)
 	}
 	server := fmt.Sprintf("type = \"postgresql\"\nsettings = { max_standby_streaming_delay = -1%s }", programs)
-	data, used, url := `service "db" { type = "postgresql-database" }`, "db", "dep.db.url"
+	data, url := `service "db" { type = "postgresql-database" }`, "dep.db.url"
 	if s.image {
-		server, data, used, url = imageServer, "", "postgres", `"postgres://app:hush@postgres/db"`
+		server, data, url = imageServer, "", `"postgres://app:hush@postgres/db"`
 	}
 	text := fmt.Sprintf(`
 service "postgres" {
@@ -143,7 +151,7 @@ service "writer" {
     env     = { DATABASE_URL = %s, PGSSLMODE = "disable", REPORT_URL = %q, PAUSE_KEPT = %q, PAUSE_NEW = "1s" }
   }
 }
-`, server, s.replicas, s.strict, policy, data, used, url, commitsURL, pause)
+`, server, s.replicas, s.strict, policy, data, s.database(), url, commitsURL, pause)
 	if pin != nil {
 		text += fmt.Sprintf("distribution {\n  pin = { postgres = [%q] }\n}\n", pin.Name)
 	}

@@ -90,7 +90,7 @@ func (r *failoverRound) outliveServer() {
 
 func (r *failoverRound) promote() {
 	to := r.draw(r.except(r.primary))[0]
-	succeeded(r.t, to.CLI(r.t.Context(), "promote", "db", "--to", to.Name, "--yes").Failure())
+	succeeded(r.t, to.CLI(r.t.Context(), "promote", r.setup.database(), "--to", to.Name, "--yes").Failure())
 	if r.awaitSync(); r.primary != to {
 		r.t.Fatalf("the primary is on %s, not on %s", r.primary.Name, to.Name)
 	}

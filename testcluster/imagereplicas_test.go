@@ -45,12 +45,15 @@ func (p shopWithDatabase) with(line, services string, args ...string) Result {
     command: -c max_connections=33
     environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD_FILE: /run/secrets/pw, PGPASSWORD: $PASSWORD, PGDATA: /var/lib/postgresql/data/pg}
     secrets: [pw]
+    networks: [default, back]
+    ports: ["127.0.0.1:6543:5432"]
     volumes: ["data:/var/lib/postgresql/data", "./init:/docker-entrypoint-initdb.d"]
     healthcheck: {test: pg_isready -h localhost, interval: 1s, retries: 60}
     deploy: {update_config: {monitor: 1ms}}
     %s
   %s
 volumes: {data: }
+networks: {back: }
 secrets: {pw: {environment: PASSWORD}}
 `, line, services), args...)
 }
@@ -92,7 +95,7 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	says(t, p.with(withReplica, writesAndFails), ExitRolledBack, "wrong")
 	p.adds("c", "a b c")
 
-	says(t, p.with(withReplica, ""), ExitDone, "it gets replicas")
+	says(t, p.with(withReplica, ""), ExitDone, "it gets replicas", "its data go to db")
 	says(t, p.cli("snapshots", "volume-data"), ExitDone, "before it got replicas")
 	first := c.NodeNamed(p.awaitPair(""))
 	p.adds("d", "a b c d")

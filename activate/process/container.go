@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // This file has what a container needs beside what every image gets. See activate/internal/oci/DESIGN.md.
@@ -230,7 +231,7 @@ func probeContainer(ctx context.Context, pid int, argv, env []string) error {
 
 // suggestContainer returns a hint for an image that has failed as a process, or "".
 func suggestContainer(in activate.Instance, output []string) string {
-	if !in.Spec.Launch.Image || isContainer(in) {
+	if !in.Spec.Launch.Image || isContainer(in) || in.Type == types.PostgreSQLServer {
 		return ""
 	}
 	said := strings.ToLower(strings.Join(output, "\n"))

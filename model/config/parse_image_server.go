@@ -38,7 +38,7 @@ func (m *Model) VolumeHolder(volume string) *Service {
 
 // asImageServer drops what the server's module decides: its isolation, user, health check and restarts.
 func (p *parser) asImageServer(d *serviceDecl, c content) {
-	d.Type, d.isContainer, d.Health, d.Update, d.Run.User = types.PostgreSQLServer, false, nil, Update{}, ""
+	d.Type, d.Health, d.Update, d.Run.User = types.PostgreSQLServer, nil, Update{}, ""
 	l := &d.Run.Launch
 	l.Container = state.Container{MemoryLimit: l.Container.MemoryLimit, CoresLimit: l.Container.CoresLimit, LocalTime: l.Container.LocalTime}
 	l.Supervision, l.StopSignal = state.Supervision{NoImageHealth: true}, ""

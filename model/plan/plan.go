@@ -247,6 +247,8 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		why := notInModel
 		if has[service] {
 			why = "one instance less"
+		} else if i := slices.IndexFunc(p.Added, func(r state.InstanceSpec) bool { return r.DataVolume() == service }); i >= 0 {
+			why = "its data go to " + p.Added[i].Service
 		}
 		for _, r := range gone[service] {
 			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})
