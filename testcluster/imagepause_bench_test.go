@@ -14,7 +14,7 @@ import (
 )
 
 // BenchmarkImageSnapshotPause reports the longest wait between two commits during a snapshot of PostgreSQL in an image, without
-// and with replicas. The writer changes pages all over a table of ISONOMIA_BENCH_GB.
+// and with replicas. The writer changes pages all over a table of ISONOMIA_BENCH_GB, and small buffers bring them to its files.
 func BenchmarkImageSnapshotPause(b *testing.B) {
 	const pagesPerGB = 1 << 17
 	gb, _ := strconv.Atoi(os.Getenv("ISONOMIA_BENCH_GB"))
@@ -28,7 +28,7 @@ func BenchmarkImageSnapshotPause(b *testing.B) {
 		return strings.TrimSpace(r.Stdout)
 	}
 	for i, form := range []struct{ name, database, state string }{{"plain", "postgresql", "volume-data"}, {"replicas", "{replicas: 0}", "db"}} {
-		succeeded(b, os.WriteFile(filepath.Join(dir, "compose.yaml"), fmt.Appendf(nil, `{name: shop, volumes: {data: }, services: {db: {image: ./postgres.tar,
+		succeeded(b, os.WriteFile(filepath.Join(dir, "compose.yaml"), fmt.Appendf(nil, `{name: shop, volumes: {data: }, services: {db: {image: ./postgres.tar, command: -c shared_buffers=1MB,
   environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: x}, volumes: ["data:/var/lib/postgresql/data"], x-isonomia: {database: %s}}}}`, form.database), 0o644))
 		began := time.Now()
 		succeeded(b, e.cli(nil, "deploy", "--yes", dir).Failure())
