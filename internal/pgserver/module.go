@@ -63,7 +63,8 @@ func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, er
 // Shell returns the command for psql as the superuser. Its commits wait for the replicas, like any client's.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	if in.Spec.Launch.Image { // its users expect what they had without replicas
-		return runner.Command{Program: "sh"}, nil
+		owner, err := statedir.OwnerOf(in.Spec)
+		return runner.Command{Program: "sh", User: owner.User()}, err
 	}
 	s, err := Open(context.Background(), in)
 	if err != nil {

@@ -71,6 +71,9 @@ func TestVolumeHasOneHolder(t *testing.T) {
 	c.Run(plain + modeltest.Pin(`db = ["n2"]`))
 	refused(replicated+modeltest.Pin(`db = ["n3"]`), "only in a later deploy")
 
+	if stopped := plan.Strangers(c.S, "default", c.MustCompose(replicated)); stopped != nil {
+		t.Errorf("it counts as another system, which stops %v", stopped)
+	}
 	c.Deploy(replicated + modeltest.Service("broken", ""))
 	convert(t, c, "db/postgresql")
 	c.Fail("broken")

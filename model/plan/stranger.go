@@ -29,6 +29,6 @@ func Strangers(s *state.State, system string, m Manifest) []string {
 
 // goesOnWith reports whether instance r is o, or another version of it. The name is not enough: two systems may both have a "web".
 func goesOnWith(r, o *state.InstanceSpec) bool {
-	return r.Key == o.Key || r.Spec.Type == o.Spec.Type &&
+	return r.Key == o.Key || (r.Spec.Type == o.Spec.Type || r.Spec.Launch.Image && o.Spec.Launch.Image) &&
 		(r.Spec.Package != "" && r.Spec.Package == o.Spec.Package || len(o.Spec.Command) > 0 && slices.Equal(r.Spec.Command, o.Spec.Command))
 }
