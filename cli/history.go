@@ -103,13 +103,13 @@ func newestFirst(entries []api.HistoryEntry) {
 
 func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width int) string {
 	var t table
-	t.head(p, "GEN", "BASE", "INTENT", "KIND", "AGO", "OUTCOME", "BY", "WHAT AND WHY")
+	t.head(p, "GENERATION", "CHANGE", "AGO", "OUTCOME", "BY", "WHAT AND WHY")
 	for _, e := range entries {
 		note := e.Why
 		if e.Diff != nil && e.Diff.Summary != "" {
 			note = strings.TrimSuffix(e.Diff.Summary+"; "+e.Why, "; ")
 		}
-		t.row(plain(number(e.Generation)), plain(number(e.Base)), plain(number(e.Intent)), plain(e.Kind), plain(ago(now, e.At)),
+		t.row(plain(number(e.Generation)), plain(e.Kind), plain(ago(now, e.At)),
 			cell{strings.ReplaceAll(e.Outcome, "_", " "), p.byOutcome(e.Outcome)}, plain(e.By), plain(note))
 	}
 	return t.render(width)

@@ -170,7 +170,7 @@ func settledText(s api.Status, p painter) string {
 	case s.Outcome == api.OutcomeRunning || s.Outcome == "":
 		return p.yellow("not settled yet")
 	case s.Outcome == api.OutcomeSettled:
-		return p.yellow("settled before, being repaired")
+		return p.yellow("deployed, but not all services are running")
 	}
 	return p.red(strings.ReplaceAll(oneLine(s.Outcome), "_", " "))
 }

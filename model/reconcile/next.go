@@ -526,7 +526,7 @@ func (t *turn) orphans(inState func(key string) bool) {
 	}
 	slices.Sort(kill)
 	for _, key := range kill {
-		t.add(Step{Kind: StepKill, Instance: key, Reason: "its instance is no more"})
+		t.add(Step{Kind: StepKill, Instance: key, Reason: "it is no longer deployed on this node"})
 	}
 	for key := range t.own.Busy { // a start under way may still leave a process
 		if !inState(key) && !strings.HasPrefix(key, packagePrefix) {
