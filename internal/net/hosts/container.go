@@ -28,10 +28,25 @@ func forContainer(own, others string) string {
 }
 
 // ContainerResolvConf has a container ask the node's proxy, and try a name as it is before the machine's search domains.
+// It waits for an answer as long as the machine does.
 func ContainerResolvConf(machine string) string {
-	text := "nameserver 127.0.0.11\noptions ndots:0\n"
+	text := "nameserver 127.0.0.11\noptions ndots:0" + patience(machine) + "\n"
 	if domains := SearchDomains(machine, ""); domains != "" {
 		text += "search " + domains + "\n"
 	}
 	return text
+}
+
+// patience returns the options of a resolv.conf that say how long to wait, each after a space.
+func patience(resolvConf string) string {
+	var kept strings.Builder
+	for line := range strings.Lines(resolvConf) {
+		keyword, options := entry(line)
+		for _, option := range options {
+			if name, _, _ := strings.Cut(option, ":"); keyword == "options" && (name == "timeout" || name == "attempts") {
+				kept.WriteString(" " + option)
+			}
+		}
+	}
+	return kept.String()
 }

@@ -9,3 +9,10 @@ func TestContainersOwnEntriesWin(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestContainersWaitAsLongAsTheMachine(t *testing.T) {
+	t.Parallel()
+	if got := ContainerResolvConf("options ndots:5 timeout:9 rotate\n#options attempts:1\n"); got != "nameserver 127.0.0.11\noptions ndots:0 timeout:9\n" {
+		t.Error(got)
+	}
+}

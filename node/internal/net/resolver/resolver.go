@@ -3,6 +3,7 @@
 package resolver
 
 import (
+	"context"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -14,10 +15,11 @@ import (
 )
 
 const (
-	maxForwards     = 256 // questions of one system that wait for an upstream
-	maxUpstreams    = 3   // as in glibc
-	upstreamTimeout = 2 * time.Second
-	maxDatagram     = 4096
+	maxForwards       = 256              // questions of one system that wait for an upstream
+	maxUpstreams      = 3                // as in glibc
+	upstreamTimeout   = 15 * time.Second // longer than clients usually wait
+	nextUpstreamAfter = 2 * time.Second
+	maxDatagram       = 4096
 )
 
 // Resolver answers questions.
@@ -134,18 +136,46 @@ func (r *Resolver) countForward(system string, by int) bool {
 }
 
 // forward asks the upstreams in turn, by the client's protocol. So the client learns of a truncated answer, and comes again by TCP.
+// One that is slow may still answer while the next is asked.
 func (r *Resolver) forward(network string, query *dns.Msg) *dns.Msg {
-	client, asked := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagram}, query.Copy()
-	asked.Id = dns.Id()
-	if opt := asked.IsEdns0(); opt != nil {
-		opt.SetUDPSize(min(opt.UDPSize(), maxDatagram))
-	}
-	for _, server := range r.upstreams() {
-		reply, _, err := client.Exchange(asked, server)
-		if err == nil && reply.Rcode != dns.RcodeServerFailure && reply.Rcode != dns.RcodeRefused {
-			reply.Id = query.Id
-			return reply
+	ctx, cancel := context.WithTimeout(context.Background(), upstreamTimeout)
+	defer cancel()
+	servers := r.upstreams()
+	replies := make(chan *dns.Msg, len(servers))
+	for asked, failed := 0, 0; failed < len(servers); {
+		if asked < len(servers) {
+			server, own := servers[asked], query.Copy()
+			go func() { replies <- askUpstream(ctx, network, server, own) }()
+			asked++
+		}
+		select {
+		case reply := <-replies:
+			if reply != nil {
+				reply.Id = query.Id
+				return reply
+			}
+			failed++
+		case <-time.After(nextUpstreamAfter):
 		}
 	}
 	return replyTo(query, dns.RcodeServerFailure)
+}
+
+// askUpstream returns nil if the server fails. It changes the query.
+func askUpstream(ctx context.Context, network, server string, query *dns.Msg) *dns.Msg {
+	query.Id = dns.Id()
+	if opt := query.IsEdns0(); opt != nil {
+		opt.SetUDPSize(min(opt.UDPSize(), maxDatagram))
+	}
+	client := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagram}
+	conn, err := client.DialContext(ctx, server)
+	if err != nil {
+		return nil
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	reply, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	if err != nil || reply.Rcode == dns.RcodeServerFailure || reply.Rcode == dns.RcodeRefused {
+		return nil
+	}
+	return reply
 }

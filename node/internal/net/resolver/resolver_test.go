@@ -97,6 +97,17 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 	ask("blog", "example.org.", "waits")
 }
 
+func TestASlowUpstreamStillAnswers(t *testing.T) {
+	origin, nextAsked := New(nil), make(chan struct{})
+	origin.SetNames(names)
+	at := serve(t, origin, "udp")
+	slow, failing := New(func() []string { <-nextAsked; return []string{at} }), New(func() []string { close(nextAsked); return nil })
+	upstreams := []string{serve(t, slow, "udp"), serve(t, failing, "udp")}
+	if got := summary(New(func() []string { return upstreams }).forward("udp", new(dns.Msg).SetQuestion("db.", dns.TypeA))); got != "NOERROR 240.0.0.1" {
+		t.Error(got)
+	}
+}
+
 func TestUpstreamsOfResolvConf(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "resolv.conf")
 	err := os.WriteFile(path, []byte("search a\nnameserver 192.0.2.1\nnameserver 2001:db8::1\n"), 0o600)
