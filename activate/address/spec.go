@@ -31,6 +31,8 @@ type Target struct {
 	Port int    `json:"port"` // its instance port, on the address's host or on all hosts
 	// Spread has the target share new connections with the others that have it, when it is their turn. Earlier releases ignore it.
 	Spread bool `json:"spread,omitempty"`
+	// Index tells it from its siblings: see Table.DialSibling.
+	Index int `json:"index,omitempty"`
 	// Publish says where a container answers other machines. That of the first target holds for the address.
 	Publish state.Publication `json:"publish,omitempty"`
 }

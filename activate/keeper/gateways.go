@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -21,7 +20,7 @@ import (
 type gateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries
-	entries *net.UnixListener // nil before the first container
+	entries *net.UnixListener // nil before the first container or proxy
 }
 
 // connect gives a network to a container whose program does not run yet.
@@ -40,10 +39,21 @@ func (k *keeper) connect(in *instance, namespace *os.File) error {
 func (k *keeper) publish(s Spec) {
 	if g := k.gateways.Of(s.ID); g != nil {
 		k.addresses.AddContainer(s.ID, g, s.Own)
-		if err := k.gateways.listen(handoff.Dir(k.home.dir)); err != nil {
-			k.log.Warn("the proxy cannot reach the undeclared ports of containers", "error", err)
-		}
+		k.openEntries()
 	}
+}
+
+func (k *keeper) openEntries() {
+	if err := k.gateways.listen(handoff.Dir(k.home.dir), k.dialEntry); err != nil {
+		k.log.Warn("the proxy cannot reach single instances, or the undeclared ports of containers", "error", err)
+	}
+}
+
+func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
+	if e.Address != "" {
+		return k.addresses.DialSibling(context.Background(), e.Address, e.Index)
+	}
+	return k.gateways.Enter(context.Background(), e)
 }
 
 func (k *keeper) disconnect(in *instance) {
@@ -52,7 +62,7 @@ func (k *keeper) disconnect(in *instance) {
 }
 
 // listen opens the socket of handoff.Enter, unless it is open.
-func (g *gateways) listen(dir string) error {
+func (g *gateways) listen(dir string, dial func(handoff.Entry) (net.Conn, error)) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
@@ -64,12 +74,15 @@ func (g *gateways) listen(dir string) error {
 		if g.entries, err = net.ListenUnix("unixpacket", &net.UnixAddr{Name: path}); err != nil {
 			return err
 		}
-		go g.serve(g.entries)
-		return cmp.Or(os.Chmod(path, 0o600), os.Chown(path, handoff.UID, handoff.UID))
+		go serveEntries(g.entries, dial)
+		if err := os.Chmod(path, 0o600); err != nil || os.Geteuid() != 0 {
+			return err
+		}
+		return os.Chown(path, handoff.UID, handoff.UID)
 	})
 }
 
-func (g *gateways) serve(l *net.UnixListener) {
+func serveEntries(l *net.UnixListener, dial func(handoff.Entry) (net.Conn, error)) {
 	for {
 		switch c, err := l.AcceptUnix(); {
 		case errors.Is(err, net.ErrClosed):
@@ -77,7 +90,7 @@ func (g *gateways) serve(l *net.UnixListener) {
 		case err != nil:
 			time.Sleep(10 * time.Millisecond) // out of descriptors
 		default:
-			go handoff.AnswerEntry(c, func(e handoff.Entry) (net.Conn, error) { return g.Enter(context.Background(), e) })
+			go handoff.AnswerEntry(c, dial)
 		}
 	}
 }

@@ -55,6 +55,7 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 
 // proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
 type proxy struct {
+	prepare  func() // called before each start
 	dir      string
 	children *children
 	log      *slog.Logger
@@ -74,8 +75,8 @@ type proxy struct {
 	closed    bool
 }
 
-func newProxy(dir string, c *children, log *slog.Logger) *proxy {
-	return &proxy{dir: dir, children: c, log: log, sockets: map[string]heldSocket{}, processes: map[int]string{},
+func newProxy(dir string, c *children, log *slog.Logger, prepare func()) *proxy {
+	return &proxy{prepare: prepare, dir: dir, children: c, log: log, sockets: map[string]heldSocket{}, processes: map[int]string{},
 		pause: wait.Backoff{First: proxyFirstPause, Most: proxyMostPause}}
 }
 
@@ -164,6 +165,7 @@ func (p *proxy) awaitClient() {
 // start runs this program as the proxy, which gives up root by itself: its user may have no access to the program's file.
 // Called with mu held.
 func (p *proxy) start() error {
+	p.prepare()
 	ours, theirs, err := handoff.Pair()
 	if err != nil {
 		return err

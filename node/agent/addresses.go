@@ -244,7 +244,8 @@ func (a *addresses) targets(s *state.State, w reconcile.Address) []keeper.Target
 	for _, inst := range w.Instances {
 		start, ports := a.own.startOf(inst)
 		if _, away := a.away[inst]; start != "" && ports[w.Name] != 0 && !away {
-			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst), Publish: s.Instances.At(inst).Publication(w.Name)})
+			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst),
+				Index: s.Instances.At(inst).Index, Publish: s.Instances.At(inst).Publication(w.Name)})
 		}
 	}
 	return out

@@ -13,17 +13,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ContainersName is the socket in Dir at which the keeper hands out connections to containers. Its ends may be of different releases.
+// ContainersName is the socket in Dir at which the keeper hands out connections to instances. Its ends may be of different releases.
 // A request is the JSON of an Entry. The answer is one byte, an errno; with 0 comes the connected socket.
 const ContainersName = "containers"
 
 const maxEntry = 32 << 10
 
-// Entry asks for a connection to a port inside one of some containers.
+// Entry asks for a connection to a port inside one of some containers, or to one of the instances behind an address.
 type Entry struct {
 	Instances []string `json:"instances"` // keys
 	Port      uint16   `json:"port"`
 	Datagrams bool     `json:"datagrams,omitempty"`
+
+	// Address is HOST:PORT, and Index that of the instance. They replace the other fields. Earlier releases answer with an error.
+	Address string `json:"address,omitempty"`
+	Index   int    `json:"index,omitempty"`
 }
 
 // Enter asks the keeper whose socket is in dir. The error is ECONNREFUSED only if a container runs, and does not listen.
