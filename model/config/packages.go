@@ -88,7 +88,7 @@ func checkPackages(p *parser) {
 		case len(d.Packages) == 0:
 			p.rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", with its files.`, name), "service %q is a package and has no files", name)
 		case d.instancesAt == d.Range: // it does not say how many
-			d.All, d.Instances = !uses[name], 0
+			d.All, d.Instances = !uses[name] || p.model.isServed(name), 0
 		}
 	}
 	if _, around := p.model.BuildOrder(); around != nil {

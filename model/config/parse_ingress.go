@@ -60,7 +60,7 @@ func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
 	names := r.hosts(b, c.has("hosts"), hosts)
 	dns := r.ingressDNS(&c, names)
 	in := state.Ingress{Hosts: names, Paths: p.ingressPaths(b, c), TLS: r.ingressTLS(c), Maintenance: r.maintenance(c),
-		DNS: dns, Floating: r.floatingAddresses(c.has("floating_addresses")),
+		DNS: dns, Hairpin: r.hairpin(c.has("hairpin")), Floating: r.floatingAddresses(c.has("floating_addresses")),
 		TrustedProxies: r.networks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
 	for _, name := range r.stringsOf(c.has("nodes"), nil) {
 		if checkName(p.rep, "node", name) {

@@ -24,7 +24,7 @@ const (
 	maxWeight         = 1_000_000
 	permanentRedirect = 308
 	protocolGRPC      = "grpc" // another name for h2c
-	destinationHint   = `Add service = "NAME", weights or redirect.`
+	destinationHint   = `Add service = "NAME", weights, files, upstream or redirect.`
 )
 
 // ingressPaths reads the path blocks, and the ingress's own attributes as the path "/". Each inherits from the nearest
@@ -40,35 +40,60 @@ func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
 	} else if len(c.blocks) == 0 {
 		p.rep.fail(b.at, destinationHint, "%s leads nowhere", c.what)
 	}
-	slices.SortStableFunc(c.blocks, func(a, b block) int { return len(a.name.text) - len(b.name.text) })
-	for _, inner := range c.blocks {
-		inherited, prefix := root, p.read.pathPrefix(inner.name)
+	for _, inner := range p.read.pathBlocks(c.blocks) {
+		inherited, own := root, inner.content
 		for _, outer := range paths {
-			if covers(outer.Prefix, prefix) {
+			if !outer.Exact && covers(outer, inner.prefix) {
 				inherited = outer
 			}
 		}
-		inherited.Prefix = prefix
-		own := p.read.content(inner.body, shape("path", fmt.Sprintf("path %q", inherited.Prefix)))
+		inherited.Prefix, inherited.Exact = inner.prefix, inner.exact
 		switch {
 		case hasDestination(own):
-		case len(inherited.Backends) == 0:
+		case len(inherited.Backends) == 0 && inherited.Upstream == "":
 			p.rep.fail(inner.at, destinationHint, "%s leads nowhere", own.what)
 		case inherited.StripPrefix:
 			p.rep.fail(inner.at, destinationHint, "%s cannot inherit a service whose prefix is stripped", own.what)
 		}
-		if firstOf(p.rep, seen, inner, own.what) {
+		if firstOf(p.rep, seen, inner.block, own.what) {
 			paths = append(paths, p.ingressPath(own, inherited))
 		}
 	}
 	slices.SortFunc(paths, func(a, b state.IngressPath) int {
-		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix))
+		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix), exactLast(b.Exact, a.Exact))
 	})
 	return paths
 }
 
+// pathBlock is a path block that has not inherited yet.
+type pathBlock struct {
+	block
+	content content
+	prefix  string
+	exact   bool
+}
+
+// pathBlocks returns each block after those that enclose it.
+func (r *reader) pathBlocks(blocks []block) (all []pathBlock) {
+	for _, b := range blocks {
+		one := pathBlock{block: b, prefix: r.pathPrefix(b.name)}
+		one.content = r.content(b.body, shape("path", fmt.Sprintf("path %q", one.prefix)))
+		if one.exact = r.boolOf(one.content.has("exact"), false); one.exact {
+			one.prefix, one.content.what = b.name.text, fmt.Sprintf("exact path %q", b.name.text)
+		}
+		all = append(all, one)
+	}
+	slices.SortStableFunc(all, func(a, b pathBlock) int { return cmp.Or(len(a.prefix)-len(b.prefix), exactLast(a.exact, b.exact)) })
+	return all
+}
+
+func exactLast(a, b bool) int {
+	rank := map[bool]int{true: 1}
+	return rank[a] - rank[b]
+}
+
 func hasDestination(c content) bool {
-	return cmp.Or(c.has("service"), c.has("weights"), c.has("redirect")) != nil
+	return cmp.Or(c.has("service"), c.has("weights"), c.has("redirect"), c.has("files"), c.has("upstream")) != nil
 }
 
 func (r *reader) pathPrefix(label located) string {
@@ -85,13 +110,15 @@ func isBlankOrHidden(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
 func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath {
 	r := p.read
 	p.destination(c, &out)
-	protocols := []string{string(state.UpstreamHTTP), string(state.UpstreamH2C), protocolGRPC}
-	if out.Protocol = state.UpstreamProtocol(r.oneOf(c.has("protocol"), protocols, string(out.Protocol), "protocol cannot be %q")); out.Protocol == protocolGRPC {
-		out.Protocol = state.UpstreamH2C
-	}
+	r.upstreamProtocol(c, &out)
+	out.Auth = p.forwardAuth(c, out.Auth)
+	out.Affinity = r.affinity(c.has("affinity"), out.Affinity)
+	out.Compress = r.boolOf(c.has("compress"), out.Compress)
+	out.BufferRequests = r.bufferRequests(c.has("buffer_requests"), out.BufferRequests)
+	out.RequestHeaders = r.requestHeaders(c.has("request_headers"), out.RequestHeaders)
 	out.StripPrefix = r.boolOf(c.has("strip_prefix"), false)
 	out.IdleTimeout = r.durationOf(c.has("idle_timeout"), time.Second, 24*time.Hour, out.IdleTimeout)
-	out.MaxBody = r.maxBody(c.has("max_body"), out.MaxBody)
+	out.MaxBody = r.bodySize(c.has("max_body"), "unlimited", out.MaxBody)
 	out.Headers = r.headers(c.has("headers"), out.Headers)
 	if a := c.has("allow"); a != nil {
 		out.Allow = r.networks(a)
@@ -106,14 +133,27 @@ func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath
 func (p *parser) destination(c content, out *state.IngressPath) {
 	r := p.read
 	if hasDestination(c) {
+		if out.Upstream != "" { // its URL has chosen the protocol
+			out.Protocol = state.UpstreamHTTP
+		}
 		out.Backends, out.Redirect, out.RedirectStatus = nil, "", 0
+		out.Files, out.Upstream, out.UpstreamTLS = nil, "", nil
+	}
+	if a := c.has("fallback"); a != nil && c.has("files") == nil {
+		p.rep.fail(a.nameAt, "Add files, or remove it.", "fallback needs files beside it")
 	}
 	switch {
 	case c.has("redirect") != nil:
-		r.refuseBeside(c, "redirect", "service", "weights", "port", "strip_prefix")
+		r.refuseBeside(c, "redirect", "service", "weights", "port", "strip_prefix", "files", "upstream")
 		out.Redirect, out.RedirectStatus = r.redirect(c.has("redirect")), r.redirectStatus(c.has("redirect_status"))
 	case c.has("redirect_status") != nil:
 		p.rep.fail(c.has("redirect_status").nameAt, "Add redirect, or remove it.", "redirect_status needs redirect")
+	case c.has("files") != nil:
+		r.refuseBeside(c, "files", "service", "weights", "port", "strip_prefix", "upstream")
+		p.staticFiles(c, out)
+	case c.has("upstream") != nil:
+		r.refuseBeside(c, "upstream", "service", "weights", "port")
+		r.upstream(c.has("upstream"), out)
 	case c.has("weights") != nil:
 		r.refuseBeside(c, "weights", "service")
 		out.Backends = p.weights(c.has("weights"), c.has("port"))
@@ -151,12 +191,7 @@ func (p *parser) backendPort(service located, given *attribute) string {
 		p.rep.fail(service.at, suggest.WayOut(service.text, p.serviceNames(), "Add it to the model."), "there is no service %q", service.text)
 		return ""
 	}
-	var ports []string
-	for _, port := range d.Ports {
-		if port.Protocol != ProtocolUDP && port.Protocol != ProtocolUnix {
-			ports = append(ports, port.Name)
-		}
-	}
+	ports := tcpPorts(d)
 	switch {
 	case len(ports) == 0:
 		p.rep.fail(service.at, `Add port "http" {} to the service.`, "service %q has no TCP port", d.Name)
@@ -168,6 +203,15 @@ func (p *parser) backendPort(service located, given *attribute) string {
 		p.rep.fail(service.at, fmt.Sprintf("Choose one: port = %q.", ports[0]), "service %q has several ports: %s", d.Name, strings.Join(ports, ", "))
 	}
 	return "http"
+}
+
+func tcpPorts(d *serviceDecl) (names []string) {
+	for _, port := range d.Ports {
+		if port.Protocol != ProtocolUDP && port.Protocol != ProtocolUnix {
+			names = append(names, port.Name)
+		}
+	}
+	return names
 }
 
 func (r *reader) redirect(a *attribute) string {
@@ -196,17 +240,18 @@ func (r *reader) redirectStatus(a *attribute) int {
 	return status
 }
 
-func (r *reader) maxBody(a *attribute, otherwise int64) int64 {
+// bodySize returns 0 for the word none.
+func (r *reader) bodySize(a *attribute, none string, otherwise int64) int64 {
 	text, ok := r.stringOf(a, "10MiB")
 	if !ok {
 		return otherwise
 	}
-	if text == "unlimited" {
+	if text == none {
 		return 0
 	}
 	n, err := quantity.Parse(text)
 	if err != nil || n < quantity.Milli || strings.HasSuffix(text, "m") { // nginx's megabytes would be thousandths
-		r.rep.fail(a.expr.Range(), `Write "512KiB", "10MiB", "2GiB" or "unlimited".`, "max_body = %q is no size", text)
+		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "512KiB", "10MiB" or %q.`, none), "%s = %q is no size", a.name, text)
 	}
 	return n / quantity.Milli
 }
@@ -218,17 +263,23 @@ func (r *reader) headers(a *attribute, inherited map[string]string) map[string]s
 	out := map[string]string{}
 	maps.Copy(out, inherited)
 	for _, x := range r.pairsOf(a) {
-		name := canonicalHeader(x.key.text)
-		switch out[name] = strings.TrimSpace(x.value.text); {
-		case !httpguts.ValidHeaderFieldName(name):
-			r.rep.fail(x.key.at, "Use letters, digits and hyphens, without the colon.", "%q cannot be the name of a header", x.key.text)
-		case !httpguts.ValidHeaderFieldValue(out[name]):
+		name := r.headerName(x.key)
+		if out[name] = strings.TrimSpace(x.value.text); !httpguts.ValidHeaderFieldValue(out[name]) {
 			r.rep.fail(x.value.at, "Write it on one line.", "header %s has a control character", name)
-		case slices.Contains([]string{"Connection", "Content-Length", "Keep-Alive", "Trailer", "Transfer-Encoding", "Upgrade"}, name):
-			r.rep.fail(x.key.at, "Remove it.", "only the ingress itself can set header %s", name)
 		}
 	}
 	return out
+}
+
+func (r *reader) headerName(written located) string {
+	name := canonicalHeader(written.text)
+	switch {
+	case !httpguts.ValidHeaderFieldName(name):
+		r.rep.fail(written.at, "Use letters, digits and hyphens, without the colon.", "%q cannot be the name of a header", written.text)
+	case slices.Contains([]string{"Connection", "Content-Length", "Keep-Alive", "Trailer", "Transfer-Encoding", "Upgrade"}, name):
+		r.rep.fail(written.at, "Remove it.", "only the ingress itself can set header %s", name)
+	}
+	return name
 }
 
 // canonicalHeader spells a name as net/http does, which a pure package cannot import.
@@ -260,10 +311,13 @@ func redirectsToItself(in state.Ingress, from state.IngressPath) bool {
 	if err != nil || from.Redirect == "" || to.Host != "" && (!slices.Contains(in.Hosts, to.Host) || to.Scheme == "https" && in.TLS.Mode == state.TLSOff) {
 		return false
 	}
-	i := slices.IndexFunc(in.Paths, func(p state.IngressPath) bool { return covers(p.Prefix, to.Path) })
-	return i >= 0 && in.Paths[i].Prefix == from.Prefix
+	i := slices.IndexFunc(in.Paths, func(p state.IngressPath) bool { return covers(p, cmp.Or(to.Path, "/")) })
+	return i >= 0 && in.Paths[i].Label() == from.Label()
 }
 
-func covers(prefix, below string) bool {
-	return prefix == "/" || strings.HasPrefix(below+"/", prefix+"/")
+func covers(p state.IngressPath, below string) bool {
+	if p.Exact {
+		return below == p.Prefix
+	}
+	return p.Prefix == "/" || strings.HasPrefix(below+"/", p.Prefix+"/")
 }

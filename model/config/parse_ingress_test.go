@@ -57,6 +57,42 @@ func TestIngressPathsInherit(t *testing.T) {
 	}
 }
 
+const proxyingIngress = `
+ingress "a.org" {
+  upstream             = "https://NAS.test"
+  upstream_verify      = false
+  forward_auth         = "api/verify?x=1"
+  forward_auth_headers = ["remote-user"]
+  path "/app" {
+    exact        = true
+    redirect     = "/app/"
+    forward_auth = "off"
+  }
+  path "/app" { files = "assets/dist/" }
+  path "/app/js" { compress = true }
+  path "/b" { upstream = "https://[2001:db8::1]:8443" }
+}`
+
+func TestIngressOptionsInherit(t *testing.T) {
+	t.Parallel()
+	m, diags := parseIngress("i.hcl", proxyingIngress)
+	if len(diags) > 0 {
+		t.Fatal(diags)
+	}
+	auth := &state.ForwardAuth{Service: "api", Port: "admin", URI: "/verify?x=1", Headers: []string{"Remote-User"}}
+	assets, files := []state.IngressBackend{{Service: "assets", Weight: 1}}, &state.IngressFiles{Root: "dist", At: "/app"}
+	want := []state.IngressPath{
+		{Prefix: "/app/js", Protocol: state.UpstreamHTTP, Auth: auth, Backends: assets, Files: files, Compress: true},
+		{Prefix: "/app", Protocol: state.UpstreamHTTP, Exact: true, Redirect: "/app/", RedirectStatus: 308},
+		{Prefix: "/app", Protocol: state.UpstreamHTTP, Auth: auth, Backends: assets, Files: files},
+		{Prefix: "/b", Protocol: state.UpstreamHTTPS, Auth: auth, Upstream: "[2001:db8::1]:8443", UpstreamTLS: &state.UpstreamTLS{}},
+		{Prefix: "/", Protocol: state.UpstreamHTTPS, Auth: auth, Upstream: "nas.test:443", UpstreamTLS: &state.UpstreamTLS{Unverified: true}},
+	}
+	if diff := cmp.Diff(want, m.Ingresses[0].Paths); diff != "" {
+		t.Error(diff)
+	}
+}
+
 func TestIngressInJSON(t *testing.T) {
 	t.Parallel()
 	m, diags := parseIngress("i.hcl.json", `{"ingress": {"a.org": {"certificate": "${secret.c}", "key": "${secret.k}", "path": {"/x": {"service": "api"}}}}}`)
@@ -105,6 +141,25 @@ func TestIngressErrors(t *testing.T) {
 		with(`path "/api/*" {}`):                      "cannot be a path",
 		with(`path "api" {}`):                         "cannot be a path",
 		with(`path "/" {}`):                           "twice",
+
+		body(`files = "api"`):                      "no package",
+		body(`files = "assets/../x"`):              "leads out",
+		with(`fallback = "index.html"`):            "needs files",
+		body(`upstream = "nas:80"`):                "not the URL",
+		body(`upstream = "http://me:hush@nas"`):    "not the URL",
+		body(`upstream = "http://nas/x"`):          "not the URL",
+		with(`upstream_verify = false`):            "needs a server with HTTPS",
+		with(`forward_auth = ""`):                  "names no server",
+		with(`forward_auth = "api:80/"`):           "no TCP port",
+		with(`forward_auth = "http://api/x"`):      "is a service",
+		with(`forward_auth_headers = ["A"]`):       "needs forward_auth",
+		with(`buffer_requests = "1GiB"`):           "too large",
+		with(`affinity = "ip"`):                    "cannot be",
+		with(`request_headers = { host = "a/b" }`): "Host cannot",
+
+		body("upstream = \"https://nas\"\nprotocol = \"h2c\""):  "contradicts",
+		with("protocol = \"https\"\nupstream_ca = \"ca.pem\""):  "as PEM",
+		with("path \"/\" {\nexact = true\nredirect = \"/\"\n}"): "for ever",
 
 		with(`floating_addresses = ["192.168.1.50/24"]`): "cannot be a floating address",
 		with(`floating_addresses = ["127.0.0.1"]`):       "cannot be a floating address",
@@ -155,6 +210,7 @@ func TestIngressDNS(t *testing.T) {
 
 func FuzzIngress(f *testing.F) {
 	f.Add(fullIngress)
+	f.Add(proxyingIngress)
 	f.Add(strings.Replace(steeredIngress, "%s", "[::1]:53", 1))
 	f.Fuzz(func(t *testing.T, text string) {
 		m, _ := parseSource(state.Source{Files: map[string][]byte{"i.hcl": []byte(published + text)}}, testKnown())

@@ -39,7 +39,7 @@ func MayFail(s *state.State, r state.Instance) bool {
 
 // GetsRequest reports whether a visit sends its request, or only connects. A written check is the author's word on what to ask.
 func GetsRequest(r state.Instance, v state.Visit) bool {
-	return !v.H2C && (r.Spec.Health == nil || r.Spec.Health.Inherits())
+	return !v.H2C && !v.TLS && (r.Spec.Health == nil || r.Spec.Health.Inherits())
 }
 
 // Predecessor returns a running instance that r replaces, preferably on its own node.

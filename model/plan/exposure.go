@@ -59,10 +59,8 @@ func usedInside(m *config.Model) map[string]bool {
 		}
 	}
 	for _, in := range m.Ingresses {
-		for _, path := range in.Paths {
-			for _, backend := range path.Backends {
-				used[backend.Service+"."+backend.Port] = true
-			}
+		for _, backend := range in.Backends() {
+			used[backend.Service+"."+backend.Port] = true
 		}
 	}
 	return used

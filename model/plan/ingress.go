@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -21,11 +22,25 @@ func ingresses(m *config.Model, excluded []string) (out []state.Ingress) {
 		for i, p := range in.Paths {
 			in.Paths[i].Backends = slices.DeleteFunc(slices.Clone(p.Backends), func(b state.IngressBackend) bool { return slices.Contains(excluded, b.Service) })
 		}
-		if len(in.Backends()) > 0 || len(declared.Backends()) == 0 {
+		if slices.ContainsFunc(in.Paths, leadsSomewhere) || !slices.ContainsFunc(declared.Paths, leadsSomewhere) {
 			out = append(out, in)
 		}
 	}
 	return out
+}
+
+func leadsSomewhere(p state.IngressPath) bool { return len(p.Backends) > 0 || p.Upstream != "" }
+
+// withHairpins fills in the default. An ingress that was deployed without one stays so: its services may rely on what DNS says.
+func withHairpins(s *state.State, system string, ingresses []state.Ingress) []state.Ingress {
+	ingresses = slices.Clone(ingresses)
+	for i, in := range ingresses {
+		predates := slices.ContainsFunc(s.Systems.At(system).WantedIngresses(), func(old state.Ingress) bool { return old.Name() == in.Name() && old.Hairpin == "" })
+		if in.Hairpin == "" && !predates && s.Version >= state.ProxyOptionsVersion {
+			ingresses[i].Hairpin = state.HairpinAuto
+		}
+	}
+	return ingresses
 }
 
 // publish adds ingresses to a manifest and to its digest.
@@ -58,6 +73,11 @@ func (c *composer) checkIngresses() {
 			c.fail(in.Range, fmt.Sprintf("ingress %s has dns or floating_addresses, which not all nodes support yet", in.Name()), upgradeHint)
 			return
 		}
+		if s.Version < state.ProxyOptionsVersion && in.HasProxyOptions() {
+			c.fail(in.Range, fmt.Sprintf("ingress %s has options that not all nodes support yet", in.Name()), upgradeHint)
+			return
+		}
+		c.checkUpstreams(in)
 		for _, name := range in.Nodes {
 			if !slices.Contains(members, name) && !c.hopeless() {
 				c.fail(in.Range, fmt.Sprintf("ingress %s names node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
@@ -70,6 +90,41 @@ func (c *composer) checkIngresses() {
 		}
 	}
 	c.diags = append(c.diags, rep.Result()...)
+}
+
+// checkUpstreams tells early what the nodes would refuse: see routing.Sites.
+func (c *composer) checkUpstreams(in config.Ingress) {
+	for _, id := range c.nodes {
+		n := c.in.State.Nodes.At(id)
+		if !c.in.State.IsMember(id) || !in.ServedBy(n) || n.Down {
+			continue
+		}
+		for _, p := range in.Paths {
+			for _, address := range p.Upstreams() {
+				if !rights.Announced(n.Attributes).AllowsUpstream(address) {
+					c.fail(in.Range, fmt.Sprintf("node %s does not allow ingress %s to lead to %s", n.Name, in.Name(), address),
+						fmt.Sprintf("Start the agent of each serving node with --allow-upstream %s, or name other nodes in the ingress.", address))
+					return
+				}
+			}
+		}
+	}
+}
+
+// tellMissingFiles warns of serving nodes from which a constraint or a pin keeps a package.
+func tellMissingFiles(s *state.State, m Manifest) (warnings []string) {
+	for _, in := range m.Ingresses {
+		for _, b := range slices.DeleteFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Port != "" }) {
+			for id, n := range s.Nodes.All() {
+				serves := s.IsMember(id) && in.ServedBy(n) && !n.Down && !n.Draining
+				if serves && !slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool { return r.Service == b.Service && r.Node == id }) {
+					warnings = append(warnings, fmt.Sprintf("node %s serves %s, but does not get the files of %s: name other nodes in the ingress", n.Name, in.Name(), b.Service))
+				}
+			}
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
 
 // ingressConflicts refuses the manifest of a new intent that Apply would refuse.

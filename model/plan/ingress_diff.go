@@ -63,17 +63,17 @@ func hostDifferences(old, wanted []string) (out []string) {
 func pathDifferences(old, wanted []state.IngressPath) (out []string) {
 	gone := map[string]state.IngressPath{}
 	for _, p := range old {
-		gone[p.Prefix] = p
+		gone[p.Label()] = p
 	}
 	for _, p := range slices.Backward(wanted) {
-		was, had := gone[p.Prefix]
-		delete(gone, p.Prefix)
-		if !had || !slices.Equal(was.Backends, p.Backends) || was.Redirect != p.Redirect {
-			out = append(out, p.Prefix+" "+describeDestination(p))
+		was, had := gone[p.Label()]
+		delete(gone, p.Label())
+		if !had || !slices.Equal(was.Backends, p.Backends) || was.Redirect != p.Redirect || was.Upstream != p.Upstream {
+			out = append(out, p.Label()+" "+describeDestination(p))
 		}
-		was.Backends, was.Redirect = p.Backends, p.Redirect
+		was.Backends, was.Redirect, was.Upstream = p.Backends, p.Redirect, p.Upstream
 		if names := changedFields(was, p); had && len(names) > 0 {
-			out = append(out, fmt.Sprintf("%s of %s changed", strings.Join(names, ", "), p.Prefix))
+			out = append(out, fmt.Sprintf("%s of %s changed", strings.Join(names, ", "), p.Label()))
 		}
 	}
 	for _, prefix := range state.SortedKeys(gone) {
@@ -86,8 +86,12 @@ func describeDestination(p state.IngressPath) string {
 	switch {
 	case p.Redirect != "":
 		return "redirects to " + p.Redirect
+	case p.Upstream != "":
+		return "goes to " + p.Upstream + ", outside the system"
 	case len(p.Backends) == 0:
 		return "has no service"
+	case p.Files != nil:
+		return "serves files of " + p.Backends[0].Service
 	case len(p.Backends) == 1:
 		return "goes to " + p.Backends[0].Service + ":" + p.Backends[0].Port
 	}

@@ -180,3 +180,43 @@ func TestIngressSecretsAndMaintenance(t *testing.T) {
 		t.Errorf("the switch should last until the model agrees with it: %v", on)
 	}
 }
+
+func TestIngressUpstreamNeedsEachServingNode(t *testing.T) {
+	t.Parallel()
+	const outside = `path "/nas" { upstream = "http://nas.test" }`
+	c := publishing(t, modeltest.Service("other", ""))
+	c.Announce(state.AttrAllows, "upstream:nas.test", "n1")
+	for _, option := range []string{outside, `forward_auth = "http://nas.test/verify"`} {
+		if _, diags := planStaging(t, c, site("web", option)); !strings.Contains(fmt.Sprint(diags), "node n2 does not allow") {
+			t.Error(option, diags)
+		}
+	}
+	if _, diags := planStaging(t, c, site("web", "nodes = [\"n1\"]\n"+outside)); diags.HasErrors() {
+		t.Error(diags)
+	}
+}
+
+func TestIngressOptionsAcrossTheUpgrade(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	for _, n := range c.S.Nodes.All() {
+		c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: state.StateVersion})
+	}
+	c.Must(state.Upgrade{Version: state.ProxyOptionsVersion - 1})
+	if _, diags := planStaging(t, c, site("web", "compress = true")); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
+		t.Error(diags)
+	}
+	c.Run(site("web", ""))
+	c.Upgrade()
+	c.Unchanged(site("web", ""))
+}
+
+func TestIngressLoginDoesNotWaitForTheVersionThatItGuards(t *testing.T) {
+	t.Parallel()
+	c := publishing(t, site("web", ""))
+	next := site("web", `forward_auth = "login/"`) + modeltest.Service("login", `port "http" {}`)
+	c.Must(c.Plan(next).Commands(plan.Draft{ID: "guard", Kind: state.KindDeploy})...)
+	if c.S.Systems.At("default").Ingresses()[0].Paths[0].Auth == nil {
+		t.Error("the site is open while the deployment runs")
+	}
+}

@@ -129,12 +129,13 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 		p.Counters = m.Counters
 	}
 	p.Policies = changedPolicies(s, system, m.Policies)
+	m.Ingresses = withHairpins(s, system, m.Ingresses)
 	if p.IngressChanges = diffIngresses(s.Systems.At(system).WantedIngresses(), m.Ingresses); len(p.IngressChanges) > 0 {
 		p.Ingresses = m.Ingresses
 	}
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s), p.tellNeighbours(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s), tellMissingFiles(s, m), p.tellNeighbours(s))
 	return p
 }
 

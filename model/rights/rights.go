@@ -109,16 +109,17 @@ func (a Asked) Gains() string {
 
 // Allowed is what the configuration of a node lets services have.
 type Allowed struct {
-	Root         bool     // implies all other rights
+	Root         bool     // implies all other rights but Upstreams
 	Capabilities []string // as Capability reads them
 	Paths        []string // absolute directories, with all below them
 	Owners       []string // the same, for mounts only, where containers may also have the machine's user ids
+	Upstreams    []string // servers outside the systems to which the ingress may lead: see parseUpstreams
 }
 
 // LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
 var LinkDirs = []string{"/opt", "/srv", "/var/www"}
 
-// Check returns an error if a capability or a path is invalid.
+// Check returns an error if a capability, a path or an upstream is invalid.
 func (l Allowed) Check() error {
 	for _, c := range l.Capabilities {
 		if _, ok := Capability(c); !ok {
@@ -133,6 +134,11 @@ func (l Allowed) Check() error {
 	for _, p := range l.Owners {
 		if !path.IsAbs(p) || strings.Contains(p, ",") {
 			return fmt.Errorf("--allow-owners: %q must begin with a slash, and have no comma", p)
+		}
+	}
+	for _, text := range l.Upstreams {
+		if _, ok := parseUpstreams(text); !ok {
+			return fmt.Errorf("--allow-upstream: %q is no name, address or network; write nas.lan:5001, 192.168.1.7 or 192.168.1.0/24", text)
 		}
 	}
 	return nil
@@ -151,6 +157,9 @@ func (l Allowed) Announce(attributes map[string]string) {
 	for _, dir := range l.Owners {
 		items = append(items, ownersPrefix+dir)
 	}
+	for _, text := range l.Upstreams {
+		items = append(items, upstreamPrefix+text)
+	}
 	attributes[state.AttrAllows] = cmp.Or(strings.Join(items, ","), state.None)
 }
 
@@ -162,6 +171,8 @@ func Announced(attributes map[string]string) Allowed {
 			l.Paths = append(l.Paths, item)
 		} else if dir, ok := strings.CutPrefix(item, ownersPrefix); ok {
 			l.Owners = append(l.Owners, dir)
+		} else if text, ok := strings.CutPrefix(item, upstreamPrefix); ok {
+			l.Upstreams = append(l.Upstreams, text)
 		} else if name, ok := Capability(item); ok {
 			l.Capabilities = append(l.Capabilities, name)
 		}

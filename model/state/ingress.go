@@ -24,9 +24,11 @@ type Ingress struct {
 	DNS *IngressDNS `cbor:"8,keyasint,omitempty" json:"dns,omitempty"`
 	// Floating has the sorted addresses that follow a node which can serve it. Since AddressVersion.
 	Floating []string `cbor:"9,keyasint,omitempty" json:"floating_addresses,omitempty"`
+	// Hairpin is empty in an ingress that was deployed before ProxyOptionsVersion, and then counts as off.
+	Hairpin Hairpin `cbor:"10,keyasint,omitempty" json:"hairpin,omitempty"`
 }
 
-// IngressPath says what happens to the requests below a prefix. It has Backends or a Redirect.
+// IngressPath says what happens to the requests below a prefix. It has Backends, an Upstream or a Redirect.
 type IngressPath struct {
 	Prefix      string           `cbor:"1,keyasint" json:"prefix"` // "/", or whole segments without a final slash
 	StripPrefix bool             `cbor:"2,keyasint,omitempty" json:"strip_prefix,omitempty"`
@@ -40,12 +42,24 @@ type IngressPath struct {
 	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // of responses; "" removes one
 	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // bytes; 0 = no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
+
+	// The rest is there since ProxyOptionsVersion.
+
+	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix is the whole path, and may end with a slash
+	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
+	Compress       bool              `cbor:"14,keyasint,omitempty" json:"compress,omitempty"`
+	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // bytes; 0 = bodies are streamed
+	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // "" removes one
+	Auth           *ForwardAuth      `cbor:"17,keyasint,omitempty" json:"forward_auth,omitempty"`
+	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // of the package that is the only backend
+	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
+	UpstreamTLS    *UpstreamTLS      `cbor:"20,keyasint,omitempty" json:"upstream_tls,omitempty"`
 }
 
 // IngressBackend is a port of a service, with its share of the requests.
 type IngressBackend struct {
 	Service string `cbor:"1,keyasint" json:"service"`
-	Port    string `cbor:"2,keyasint" json:"port"`
+	Port    string `cbor:"2,keyasint" json:"port"`   // "" for a package, whose files are served
 	Weight  int    `cbor:"3,keyasint" json:"weight"` // at least 1
 }
 
@@ -54,8 +68,9 @@ type UpstreamProtocol string
 
 // Upstream protocols.
 const (
-	UpstreamHTTP UpstreamProtocol = "http"
-	UpstreamH2C  UpstreamProtocol = "h2c" // HTTP/2 without TLS, which gRPC needs
+	UpstreamHTTP  UpstreamProtocol = "http"
+	UpstreamH2C   UpstreamProtocol = "h2c"   // HTTP/2 without TLS, which gRPC needs
+	UpstreamHTTPS UpstreamProtocol = "https" // since ProxyOptionsVersion
 )
 
 // Maintenance is the page that an ingress shows in place of its services.
@@ -96,10 +111,13 @@ func (in Ingress) ServedBy(n Node) bool {
 	return !n.Removed && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
 }
 
-// Backends returns the backends of all paths.
+// Backends returns the backends of all paths, and the services that authenticate their visitors.
 func (in Ingress) Backends() (all []IngressBackend) {
 	for _, p := range in.Paths {
 		all = append(all, p.Backends...)
+		if p.Auth != nil && p.Auth.Service != "" {
+			all = append(all, IngressBackend{Service: p.Auth.Service, Port: p.Auth.Port, Weight: 1})
+		}
 	}
 	return all
 }

@@ -61,7 +61,8 @@ func plainHosts(s *State, sys System, wanted []Ingress, at time.Time) map[string
 
 func addsPasswords(old, next Ingress) bool {
 	return slices.ContainsFunc(next.Paths, func(p IngressPath) bool {
-		return len(p.BasicAuth) > 0 && !slices.ContainsFunc(old.Paths, func(o IngressPath) bool { return maps.Equal(o.BasicAuth, p.BasicAuth) })
+		addsLogin := p.Auth != nil && !slices.ContainsFunc(old.Paths, func(o IngressPath) bool { return o.Auth != nil })
+		return addsLogin || len(p.BasicAuth) > 0 && !slices.ContainsFunc(old.Paths, func(o IngressPath) bool { return maps.Equal(o.BasicAuth, p.BasicAuth) })
 	})
 }
 

@@ -155,8 +155,10 @@ func destinations(ingresses []Ingress) map[hostBackend]bool {
 		for _, host := range in.Hosts {
 			set[hostBackend{host: host}] = true
 		}
-		for _, b := range in.Backends() {
-			set[hostBackend{in.Name(), b.Service, b.Port}] = true
+		for _, p := range in.Paths { // a forward authentication counts as a password
+			for _, b := range p.Backends {
+				set[hostBackend{in.Name(), b.Service, b.Port}] = true
+			}
 		}
 	}
 	return set
@@ -196,7 +198,7 @@ func canStay(s *State, system string, former []Ingress) bool {
 
 func (b IngressBackend) leadsTo(r Instance) bool {
 	_, has := r.Spec.Ports[b.Port]
-	return has && r.Service == b.Service
+	return (has || b.Port == "") && r.Service == b.Service
 }
 
 // stillPublished returns why obsolete instance r must keep serving an ingress; "" if it need not. all are the instances of its service.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -15,6 +16,7 @@ type Visit struct {
 	Path  string // as the service gets it
 	HTTPS bool   // the visitor has used it
 	H2C   bool
+	TLS   bool `json:",omitempty"` // the service speaks it
 }
 
 // Visits returns one Visit for each port of a service to which an ingress leads, or will.
@@ -22,10 +24,10 @@ func (sys System) Visits(service string) (visits []Visit) {
 	for _, in := range slices.Concat(sys.published().Wanted, sys.published().Former) {
 		for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
 			for _, b := range path.Backends {
-				if b.Service != service || slices.ContainsFunc(visits, func(v Visit) bool { return v.Port == b.Port }) {
+				if b.Service != service || path.Files != nil || slices.ContainsFunc(visits, func(v Visit) bool { return v.Port == b.Port }) {
 					continue
 				}
-				v := Visit{Port: b.Port, Host: in.visitedHost(), Path: path.Prefix, HTTPS: in.TLS.Mode != TLSOff, H2C: path.Protocol == UpstreamH2C}
+				v := Visit{Port: b.Port, Host: cmp.Or(path.RequestHeaders["Host"], in.visitedHost()), Path: path.Prefix, HTTPS: in.TLS.Mode != TLSOff, H2C: path.Protocol == UpstreamH2C, TLS: path.Protocol == UpstreamHTTPS}
 				if path.StripPrefix {
 					v.Path = "/"
 				}

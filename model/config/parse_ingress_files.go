@@ -1,0 +1,48 @@
+package config
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// staticFiles reads files = "PACKAGE/PATH", and its fallback.
+func (p *parser) staticFiles(c content, out *state.IngressPath) {
+	a := c.has("files")
+	text, ok := p.read.stringOf(a, "assets/public")
+	if !ok {
+		return
+	}
+	name, root, _ := strings.Cut(text, "/")
+	switch d := p.services[name]; {
+	case d == nil || d.Type != types.Package:
+		p.rep.fail(a.expr.Range(), `Put the files into a service of type = "package", and write its name here.`, "there is no package %.100q", name)
+	case d.instancesAt != d.Range && !d.All:
+		p.rep.fail(d.instancesAt, "Remove instances.", "an ingress serves package %q, so all nodes need it", name)
+	}
+	out.Backends = []state.IngressBackend{{Service: name, Weight: 1}}
+	out.Files = &state.IngressFiles{Root: p.read.innerPath(a, root), At: out.Prefix}
+	if fallback, ok := p.read.stringOf(c.has("fallback"), "index.html"); ok {
+		out.Files.Fallback = p.read.innerPath(c.has("fallback"), strings.TrimPrefix(fallback, "/"))
+	}
+}
+
+func (r *reader) innerPath(a *attribute, written string) string {
+	clean := path.Clean(written)
+	if !fs.ValidPath(clean) {
+		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write %s without "..".`, a.name), "%.100q leads out of its directory", written)
+	}
+	return clean
+}
+
+// isServed reports whether an ingress leads to a service.
+func (m *Model) isServed(service string) bool {
+	return slices.ContainsFunc(m.Ingresses, func(in Ingress) bool {
+		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == service })
+	})
+}

@@ -1,0 +1,135 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
+)
+
+// serverURL is the URL of a server outside the system.
+type serverURL struct {
+	address string // HOST:PORT
+	https   bool
+	uri     string
+}
+
+func parseServerURL(text string) (server serverURL, ok bool) {
+	u, err := url.Parse(text)
+	if err != nil || u.User != nil || u.Fragment != "" || strings.ContainsFunc(text, isBlankOrHidden) {
+		return server, false
+	}
+	usual := map[string]int{"http": state.HTTPPort, "https": state.HTTPSPort}[u.Scheme]
+	port, err := strconv.ParseUint(cmp.Or(u.Port(), strconv.Itoa(usual)), 10, 16)
+	if err != nil || usual == 0 || port == 0 {
+		return server, false
+	}
+	server = serverURL{https: usual == state.HTTPSPort, uri: u.RequestURI()}
+	if a, err := netip.ParseAddr(u.Hostname()); err == nil {
+		server.address = netip.AddrPortFrom(a.Unmap(), uint16(port)).String()
+		return server, a.Zone() == "" && !a.Unmap().IsUnspecified()
+	}
+	host, err := CanonicalHost(u.Hostname())
+	server.address = fmt.Sprintf("%s:%d", host, port)
+	return server, err == nil && !strings.HasPrefix(host, "*")
+}
+
+func (r *reader) upstream(a *attribute, out *state.IngressPath) {
+	text, ok := r.stringOf(a, "http://192.168.1.7:8123")
+	if !ok {
+		return
+	}
+	server, ok := parseServerURL(text)
+	if !ok || server.uri != "/" { // the text may have a password
+		r.rep.fail(a.expr.Range(), `Write "http://192.168.1.7:8123" or "https://nas.lan", without a path or a login.`, "upstream is not the URL of a server")
+	}
+	if out.Upstream, out.Protocol = server.address, state.UpstreamHTTP; server.https {
+		out.Protocol = state.UpstreamHTTPS
+	}
+}
+
+// upstreamProtocol reads what the destination of a path speaks, and how its certificate is checked.
+func (r *reader) upstreamProtocol(c content, out *state.IngressPath) {
+	hadTLS := out.Protocol == state.UpstreamHTTPS
+	protocols := []string{string(state.UpstreamHTTP), string(state.UpstreamHTTPS), string(state.UpstreamH2C), protocolGRPC}
+	if out.Protocol = state.UpstreamProtocol(r.oneOf(c.has("protocol"), protocols, string(out.Protocol), "protocol cannot be %q")); out.Protocol == protocolGRPC {
+		out.Protocol = state.UpstreamH2C
+	}
+	hasTLS, given := out.Protocol == state.UpstreamHTTPS, cmp.Or(c.has("upstream_ca"), c.has("upstream_name"), c.has("upstream_verify"))
+	switch {
+	case out.Upstream != "" && hasTLS != hadTLS:
+		r.rep.fail(c.has("protocol").nameAt, "Remove it.", "protocol contradicts the URL in upstream")
+	case given != nil && !(hasTLS && hasDestination(c)): // else a path with its own server would silently go without it
+		r.rep.fail(given.nameAt, `Write it beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
+	case !hasTLS:
+		out.UpstreamTLS = nil
+	case out.UpstreamTLS == nil:
+		out.UpstreamTLS = r.upstreamTLS(c, out.Upstream != "")
+	}
+}
+
+// upstreamTLS checks a service's certificate only on request: the way there is the cluster's own.
+func (r *reader) upstreamTLS(c content, outside bool) *state.UpstreamTLS {
+	ca, hasCA := r.stringOf(c.has("upstream_ca"), "-----BEGIN CERTIFICATE-----...")
+	if hasCA && (!strings.Contains(ca, "-----BEGIN CERTIFICATE-----") || strings.Contains(ca, "PRIVATE KEY")) {
+		r.rep.fail(c.has("upstream_ca").nameAt, `Write upstream_ca = file("ca.pem").`, "upstream_ca must be certificates as PEM, without a key")
+	}
+	name, _ := r.stringOf(c.has("upstream_name"), "nas.example.org")
+	return &state.UpstreamTLS{CA: ca, Name: name, Unverified: !r.boolOf(c.has("upstream_verify"), outside || hasCA)}
+}
+
+func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardAuth {
+	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); ok {
+		if text == optionOff { // its headers may stay, so that a variable can choose
+			return nil
+		}
+		own := p.authServer(located{text, c.has("forward_auth").expr.Range()})
+		if auth != nil {
+			own.Headers = auth.Headers
+		}
+		auth = &own
+	}
+	a := c.has("forward_auth_headers")
+	if a == nil {
+		return auth
+	}
+	if auth == nil {
+		p.rep.fail(a.nameAt, "Add forward_auth, or remove it.", "forward_auth_headers needs forward_auth")
+		return nil
+	}
+	own := *auth
+	own.Headers = nil
+	for _, name := range p.read.stringsOf(a, nil) {
+		own.Headers = append(own.Headers, p.read.headerName(name))
+	}
+	return &own
+}
+
+// authServer reads SERVICE[:PORT]/PATH, or a URL.
+func (p *parser) authServer(written located) state.ForwardAuth {
+	if server, ok := parseServerURL(written.text); ok {
+		if host, _, _ := strings.Cut(server.address, ":"); p.services[host] != nil {
+			p.rep.fail(written.at, fmt.Sprintf("Write %q.", host+server.uri), "a URL in forward_auth leads out of the system, but %s is a service", host)
+		}
+		return state.ForwardAuth{Upstream: server.address, HTTPS: server.https, URI: server.uri}
+	}
+	authority, rest, hasPath := strings.Cut(written.text, "/")
+	server, ok := parseServerURL("http://service/" + rest)
+	if !ok || !hasPath || strings.HasPrefix(rest, "/") {
+		p.rep.fail(written.at, `Write "SERVICE/PATH", "SERVICE:PORT/PATH", a URL without a login, or "off".`, "forward_auth names no server and path")
+		return state.ForwardAuth{}
+	}
+	name, port, hasPort := strings.Cut(authority, ":")
+	if d := p.services[name]; d == nil || !hasPort {
+		port = p.backendPort(located{name, written.at}, nil)
+	} else if ports := tcpPorts(d); !slices.Contains(ports, port) {
+		p.rep.fail(written.at, suggest.WayOut(port, ports, "Write the name of a port."), "service %q has no TCP port %.100q", name, port)
+	}
+	return state.ForwardAuth{Service: name, Port: port, URI: server.uri}
+}
