@@ -78,7 +78,7 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/hashicorp/serf/... github.com/hashicorp/memberlist github.com/hashicorp/go-msgpack/...", "mesh/..."},
 	{"github.com/quic-go/quic-go/...", "mesh node/internal/net/ingress"},
 	{"github.com/fxamacker/cbor/...", "mesh raftfsm/... node/... cli/login internal/backup/... internal/image/..."},
-	{"github.com/klauspost/compress/... github.com/zeebo/blake3", "snapshotstore/... internal/backup/... internal/upload cli/... node/server"},
+	{"github.com/klauspost/compress/... github.com/zeebo/blake3", "snapshotstore/... internal/backup/... internal/upload cli/... node/server node/internal/net/ingress"},
 	{"filippo.io/age/...", "internal/backup/repository node/trust"},
 	{"github.com/minio/minio-go/... github.com/pkg/sftp", "internal/backup/remote"},
 	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/address activate/internal/net/... node/internal/data/drill/sandbox internal/net/floating"},

@@ -33,7 +33,8 @@ type agentFlags struct {
 	stopServices, printUnit, rejoin     bool
 	allowRoot                           bool
 	allowCapabilities, allowPaths       []string
-	allowOwners                         []string
+	allowOwners, allowUpstreams         []string
+	ingressAddress                      string
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
 	https, httpsCert, httpsKey          string
@@ -89,6 +90,8 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "a further host `NAME` or IP address under which clients reach --https (repeatable)")
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and its chain, reloaded when it changes (default: the cluster signs one)")
 	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
+	flags.StringSliceVar(&f.allowUpstreams, "allow-upstream", nil, "let ingresses lead to the server `HOST[:PORT]`, or to a network such as 192.168.1.0/24 (repeatable)")
+	flags.StringVar(&f.ingressAddress, "ingress-address", "", "the only IP `ADDRESS` on which ingresses are served (default: all)")
 	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses are served by HTTP (default 80; 8080 without the right to bind that)")
 	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "`PORT` on which ingresses are served by HTTPS, TCP and UDP (default 443; 8443 without the right to bind that)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
@@ -256,6 +259,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		{"data", &cfg.Dir, f.data}, {"bind", &cfg.Bind, f.bind}, {"advertise", &cfg.Advertise, f.advertise},
 		{"name", &cfg.Name, f.name}, {"log-format", &cfg.LogFormat, f.logFormat}, {"service-log-size", &cfg.ServiceLog.Size, f.serviceLog.Size},
 		{"https", &cfg.HTTPS.Listen, f.https}, {"https-cert", &cfg.HTTPS.CertFile, f.httpsCert}, {"https-key", &cfg.HTTPS.KeyFile, f.httpsKey},
+		{"ingress-address", &cfg.IngressAddress, f.ingressAddress},
 	} {
 		if given(v.flag) || *v.field == "" {
 			*v.field = v.value
@@ -287,6 +291,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	cfg.Allowed.Capabilities = append(cfg.Allowed.Capabilities, f.allowCapabilities...)
 	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
 	cfg.Allowed.Owners = append(cfg.Allowed.Owners, f.allowOwners...)
+	cfg.Allowed.Upstreams = append(cfg.Allowed.Upstreams, f.allowUpstreams...)
 	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
 	if err := cfg.HTTPS.Check(); err != nil {
 		return cfg, usagef("see isonomia agent --help", "%v", err)

@@ -130,11 +130,16 @@ func addPathRows(t *table, path api.IngressPath, p painter) {
 	rules := plain(pathRules(path))
 	if path.Redirect != "" {
 		t.row(plain(path.Prefix), plain("redirect to "+path.Redirect), plain(""), rules)
+	} else if path.Upstream != "" {
+		t.row(plain(path.Prefix), plain(path.Upstream), plain("outside the system"), rules)
 	} else if len(path.Backends) == 0 {
 		t.row(plain(path.Prefix), cell{"an undeployed service", p.red}, plain(""), rules)
 	}
 	for _, b := range path.Backends {
 		to, on := b.Service+":"+b.Port, plain(strings.Join(b.Upstreams, ", "))
+		if path.Files != "" {
+			to = "files of " + path.Files
+		}
 		if len(path.Backends) > 1 {
 			to += fmt.Sprintf(" (%.3g%%)", 100*b.Share)
 		}
@@ -152,11 +157,16 @@ func pathRules(path api.IngressPath) string {
 			rules = append(rules, rule)
 		}
 	}
+	add(path.Exact, "only this path")
 	add(path.StripPrefix, "prefix stripped")
 	add(path.Protocol != "http", path.Protocol)
 	add(len(path.Allow) > 0, "from "+strings.Join(path.Allow, ", "))
 	add(len(path.Users) > 0, "password of "+strings.Join(path.Users, ", "))
 	add(path.MaxBody > 0, "up to "+words.ByteSize(path.MaxBody))
+	add(path.ForwardAuth != "", "admitted by "+path.ForwardAuth)
+	add(path.Affinity != "", "affinity by "+path.Affinity)
+	add(path.Compress, "compressed")
+	add(path.BufferRequests > 0, "buffers "+words.ByteSize(path.BufferRequests))
 	return strings.Join(rules, "; ")
 }
 

@@ -51,6 +51,8 @@ type Config struct {
 	BackWithin time.Duration
 	Log        *slog.Logger  // default: to standard error
 	Timing     time.Duration // raft's heartbeat timeout; default 250 ms
+	// IngressAddress is the only IP address on which ingresses are served; default: all.
+	IngressAddress string
 
 	namedAfterHost bool // Name was not given
 }
@@ -84,6 +86,8 @@ type configFile struct {
 	HTTPSKey          string            `hcl:"https_key,optional"`
 	IngressHTTPPort   int               `hcl:"ingress_http_port,optional"`
 	IngressHTTPSPort  int               `hcl:"ingress_https_port,optional"`
+	IngressAddress    string            `hcl:"ingress_address,optional"`
+	AllowUpstreams    []string          `hcl:"allow_upstreams,optional"`
 }
 
 // ErrTokenFile means that only the token_file of a configuration could not be read. LoadConfig returns the rest with it.
@@ -103,10 +107,10 @@ func LoadConfig(path string) (Config, error) {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
-		HTTPS:      server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
-		Ingress:    IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort},
+		HTTPS:   server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
+		Ingress: IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort}, IngressAddress: f.IngressAddress,
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
-		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths, Owners: f.AllowOwners}}
+		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths, Owners: f.AllowOwners, Upstreams: f.AllowUpstreams}}
 	if f.TokenFile != "" {
 		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {
@@ -150,7 +154,7 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("resolve %q: %w", c.Dir, err)
 	}
 	c.Dir = dir
-	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check(), c.Ingress.Check()); err != nil {
+	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check(), c.Ingress.Check(), checkIngressAddress(c.IngressAddress)); err != nil {
 		return c, err
 	}
 	if _, err := c.ServiceLog.allowance(); err != nil {

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"net/netip"
 
 	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
@@ -19,7 +21,15 @@ func (n *Node) openNetwork(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.network = network.New(network.Config{Dir: n.cfg.Dir, Node: n.id.ID, Bind: n.cfg.Bind, Ports: n.cfg.Ingress, Credentials: credentials,
+	address, _ := netip.ParseAddr(n.cfg.IngressAddress) // invalid if none is given
+	n.network = network.New(network.Config{Dir: n.cfg.Dir, Node: n.id.ID, Bind: n.cfg.Bind, Ports: n.cfg.Ingress, Address: address.Unmap(), Credentials: credentials,
 		Keeper: n.keeper, Relay: n.relay, Secret: n.vault.IngressValue, Log: n.log})
+	return nil
+}
+
+func checkIngressAddress(text string) error {
+	if _, err := netip.ParseAddr(text); err != nil && text != "" {
+		return fmt.Errorf("%q is no IP address: give one of this machine, without a port (--ingress-address)", text)
+	}
 	return nil
 }

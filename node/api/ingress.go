@@ -31,14 +31,21 @@ type Ingress struct {
 
 // IngressPath says what happens to the requests below a prefix.
 type IngressPath struct {
-	Prefix      string           `json:"prefix"`
-	StripPrefix bool             `json:"strip_prefix,omitempty"`
-	Backends    []IngressBackend `json:"backends"`
-	Protocol    string           `json:"protocol"` // http|h2c
-	Redirect    string           `json:"redirect,omitempty"`
-	Allow       []string         `json:"allow,omitempty"` // networks of clients; none = all
-	Users       []string         `json:"users,omitempty"` // of basic authentication
-	MaxBody     int64            `json:"max_body,omitempty"`
+	Prefix         string           `json:"prefix"`
+	StripPrefix    bool             `json:"strip_prefix,omitempty"`
+	Backends       []IngressBackend `json:"backends"`
+	Protocol       string           `json:"protocol"` // http|h2c|https
+	Redirect       string           `json:"redirect,omitempty"`
+	Allow          []string         `json:"allow,omitempty"` // networks of clients; none = all
+	Users          []string         `json:"users,omitempty"` // of basic authentication
+	MaxBody        int64            `json:"max_body,omitempty"`
+	Exact          bool             `json:"exact,omitempty"`        // the prefix is the whole path
+	Files          string           `json:"files,omitempty"`        // PACKAGE/PATH; that package is the backend
+	Upstream       string           `json:"upstream,omitempty"`     // HOST:PORT of a server outside the system, in place of backends
+	ForwardAuth    string           `json:"forward_auth,omitempty"` // the service or the upstream that admits requests
+	Affinity       string           `json:"affinity,omitempty"`     // cookie|address
+	Compress       bool             `json:"compress,omitempty"`
+	BufferRequests int64            `json:"buffer_requests,omitempty"` // bytes
 }
 
 // IngressBackend is a service that gets requests.

@@ -1,10 +1,13 @@
 package view
 
 import (
+	"cmp"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -30,7 +33,14 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 	paths := []api.IngressPath{}
 	for _, p := range in.Paths {
 		out := api.IngressPath{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Backends: []api.IngressBackend{}, Protocol: string(p.Protocol),
-			Redirect: p.Redirect, Allow: p.Allow, Users: state.SortedKeys(p.BasicAuth), MaxBody: p.MaxBody}
+			Redirect: p.Redirect, Allow: p.Allow, Users: state.SortedKeys(p.BasicAuth), MaxBody: p.MaxBody,
+			Exact: p.Exact, Upstream: p.Upstream, Affinity: string(p.Affinity), Compress: p.Compress, BufferRequests: p.BufferRequests}
+		if p.Auth != nil {
+			out.ForwardAuth = cmp.Or(p.Auth.Service, p.Auth.Upstream)
+		}
+		if p.Files != nil && len(p.Backends) > 0 {
+			out.Files = path.Join(p.Backends[0].Service, p.Files.Root)
+		}
 		total := 0
 		for _, b := range p.Backends {
 			total += b.Weight
@@ -40,7 +50,7 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 		}
 		paths = append(paths, out)
 	}
-	slices.SortFunc(paths, func(a, b api.IngressPath) int { return strings.Compare(a.Prefix, b.Prefix) })
+	slices.SortStableFunc(paths, func(a, b api.IngressPath) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return paths
 }
 
@@ -67,6 +77,13 @@ func PlainHosts(sys state.System, in state.Ingress) (hosts []string) {
 
 // ReportedFault says why a node cannot serve one of the hosts of an ingress, by its last report; "" if it can.
 func ReportedFault(s *state.State, sys state.System, in state.Ingress, node string) string {
+	for _, p := range in.Paths {
+		for _, address := range p.Upstreams() {
+			if !rights.Announced(s.Nodes.At(node).Attributes).AllowsUpstream(address) {
+				return "its agent needs --allow-upstream " + address
+			}
+		}
+	}
 	for _, host := range in.Hosts {
 		// Of its ports the node itself has newer word.
 		o, hindered := serving.HostOf(sys, in, host).Obstacle(s.Entrances.At(node).Obstacles)

@@ -49,6 +49,7 @@ const (
 	Misdirected     Failure = "misdirected"
 	NotAllowed      Failure = "not-allowed"
 	Unauthorized    Failure = "unauthorized"
+	AuthFailed      Failure = "auth-failed"
 	TooLarge        Failure = "too-large"
 	Maintenance     Failure = "maintenance"
 	Overloaded      Failure = "overloaded"

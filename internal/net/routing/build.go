@@ -16,6 +16,9 @@ type Local struct {
 	Ill map[string]string
 	// Hosts has the addresses of those nodes' hosts that are names.
 	Hosts map[string][]netip.Addr
+	// Ingress is the only address on which its ingress listens; invalid = all. OtherPorts says that those are not 80 and 443.
+	Ingress    netip.Addr
+	OtherPorts bool
 }
 
 // service is the instances of one service, of all generations and nodes.
@@ -68,6 +71,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	b.closePorts()
 	b.closeStandbys()
 	b.addHosts()
+	b.addHairpins()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {
 		if c := b.claims[from]; !c.contested {
 			b.table.Redirects = append(b.table.Redirects, c.Redirect)

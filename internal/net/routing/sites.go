@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Site is an ingress as one node's proxy serves it. It is stored as JSON, so fields are only added.
@@ -27,9 +29,11 @@ type Site struct {
 	Maintenance      bool           `json:"maintenance,omitempty"`
 	MaintenancePage  string         `json:"maintenance_page,omitempty"`
 	MaintenanceAllow []netip.Prefix `json:"maintenance_allow,omitempty"`
+	// AuthHeaders are those that any forward authentication of the system sets. Its services may believe them on every path.
+	AuthHeaders []string `json:"auth_headers,omitempty"`
 }
 
-// Path says what happens to the requests below a prefix. It has Backends or a Redirect.
+// Path says what happens to the requests below a prefix. It has Backends, Files, an Upstream or a Redirect.
 type Path struct {
 	Prefix      string                 `json:"prefix"` // "/", or whole segments without a final slash: /api does not match /apiary
 	StripPrefix bool                   `json:"strip_prefix,omitempty"`
@@ -43,6 +47,22 @@ type Path struct {
 	Headers        map[string]string `json:"headers,omitempty"`      // set in responses, by canonical name; "" removes one
 	MaxBody        int64             `json:"max_body,omitempty"`     // bytes; 0 = no limit
 	IdleTimeout    time.Duration     `json:"idle_timeout,omitempty"` // the longest silence within a request; 0 = the default
+
+	// These are as in state.IngressPath.
+	Exact          bool                `json:"exact,omitempty"`
+	Affinity       state.Affinity      `json:"affinity,omitempty"`
+	Compress       bool                `json:"compress,omitempty"`
+	BufferRequests int64               `json:"buffer_requests,omitempty"`
+	RequestHeaders map[string]string   `json:"request_headers,omitempty"`
+	Auth           *state.ForwardAuth  `json:"auth,omitempty"`
+	Files          *state.IngressFiles `json:"files,omitempty"`
+	Upstream       string              `json:"upstream,omitempty"`
+	UpstreamTLS    *state.UpstreamTLS  `json:"upstream_tls,omitempty"`
+
+	// Packages has the tree ids of the versions of Files, the best first. The node may lack any of them.
+	Packages []string `json:"packages,omitempty"`
+	// Forbidden says that this node does not allow the Upstream, or that of Auth.
+	Forbidden bool `json:"forbidden,omitempty"`
 }
 
 // Backend is a Target with its share of the requests.
@@ -66,15 +86,22 @@ type SecretReader func(system, name string) []byte
 // Sites returns what the node with the id self serves.
 func Sites(s *state.State, self string, secret SecretReader) []Site {
 	var sites []Site
+	allowed := rights.Announced(s.Nodes.At(self).Attributes)
 	for _, sys := range s.Systems.All() {
+		reserved := authHeaders(sys)
 		for _, in := range sys.Ingresses() {
 			if !in.ServedBy(s.Nodes.At(self)) {
 				continue
 			}
 			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: networks(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
-				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow)}
+				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow), AuthHeaders: reserved}
 			for _, p := range in.Paths {
-				site.Paths = append(site.Paths, sitePath(sys.Name, p, secret))
+				path := sitePath(sys.Name, p, secret)
+				path.Forbidden = slices.ContainsFunc(p.Upstreams(), func(address string) bool { return !allowed.AllowsUpstream(address) })
+				if p.Files != nil && len(p.Backends) > 0 {
+					path.Backends, path.Packages = nil, packageVersions(s.ServiceInstances(sys.Name, p.Backends[0].Service), self)
+				}
+				site.Paths = append(site.Paths, path)
 			}
 			for _, host := range in.Hosts {
 				site.setPlain(host, sys.PlainAccess(host))
@@ -83,6 +110,34 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 		}
 	}
 	return sites
+}
+
+func authHeaders(sys state.System) (names []string) {
+	for _, in := range sys.AllIngresses() {
+		for _, p := range in.Paths {
+			if p.Auth != nil {
+				names = append(names, p.Auth.Headers...)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// packageVersions prefers what is installed here, and then the newest. A drained node has no instance, but often still the files.
+func packageVersions(instances []state.Instance, self string) (trees []string) {
+	for _, installed := range []bool{true, false} {
+		for _, obsolete := range []bool{false, true} {
+			for _, r := range instances {
+				fits := installed == (r.Node == self && r.Phase == state.Active) && obsolete == r.Obsolete
+				servable := r.Halted == "" && r.Spec.Type == types.Package && r.Spec.Package != ""
+				if fits && servable && !slices.Contains(trees, r.Spec.Package) {
+					trees = append(trees, r.Spec.Package)
+				}
+			}
+		}
+	}
+	return trees
 }
 
 // IsPublished reports whether an ingress leads to a service, or will.
@@ -94,7 +149,9 @@ func IsPublished(s *state.State, system, service string) bool {
 
 func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
-		Allow: networks(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout}
+		Allow: networks(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
+		Exact: p.Exact, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,
+		Auth: p.Auth, Files: p.Files, Upstream: p.Upstream, UpstreamTLS: p.UpstreamTLS}
 	for _, b := range p.Backends {
 		path.Backends = append(path.Backends, Backend{Target{System: system, Service: b.Service, Port: b.Port}, b.Weight})
 	}

@@ -24,6 +24,8 @@ type Table struct {
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 	// Internal has the full names of this node's containers that may connect only to services.
 	Internal []string `json:"internal,omitempty"`
+	// Hairpins lead the services of a system to a node that serves its hosts. They have real addresses, and no Full names.
+	Hairpins []Name `json:"hairpins,omitempty"`
 }
 
 // Peer is another member.
@@ -53,6 +55,8 @@ type Route struct {
 	Target
 	// Upstreams has one entry for each node that may get connections, best first.
 	Upstreams []Upstream `json:"upstreams,omitempty"`
+	// Siblings has the sorted indexes of the instances that answer, for each node that runs several.
+	Siblings map[string][]int `json:"siblings,omitempty"`
 	// Expected says that connections wait while no upstream takes them. Otherwise the service is stopped or has failed, and they are refused.
 	Expected bool `json:"expected,omitempty"`
 	// Vacant marks the route of one node on which no instance runs or is expected.
@@ -77,7 +81,15 @@ type Upstream struct {
 	LastResort bool `json:"last_resort,omitempty"`
 	// Version changes when other instances may be behind Address. A pool must then retire its connections.
 	Version string `json:"version"`
+	// Sibling is set by a client that wants one of the instances behind Address.
+	Sibling Sibling `json:"-"`
 }
+
+// Sibling is one more than the index of an instance on its node; 0 = any.
+type Sibling uint16
+
+// Index returns the index of a Sibling that is not 0.
+func (s Sibling) Index() int { return int(s) - 1 }
 
 // Systems are those whose services may connect; none = everybody.
 type Systems []string

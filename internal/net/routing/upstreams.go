@@ -64,6 +64,7 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 			Node: best.Node, Address: net.JoinHostPort(best.Spec.Host, strconv.Itoa(best.Spec.Ports[target.Port])),
 			Distance: b.distance(best.Node), LastResort: fitness > obsolete || replaced && leave(here), Version: version(here),
 		})
+		b.addSiblings(&route, here)
 		if port.Number = best.Spec.Ports[target.Port]; target.Node == "" && route.Shared == 0 &&
 			best.Spec.Scopes[target.Port] == state.PortShared && reconcile.Relays(b.s, b.local.Node, port) {
 			route.Shared = port.Number
@@ -71,6 +72,38 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 	}
 	slices.SortStableFunc(route.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.rank(x), b.rank(y)) })
 	return route
+}
+
+// addSiblings goes by State alone, so that all nodes send a visitor to the same instance.
+func (b *builder) addSiblings(route *Route, here []*state.Instance) {
+	var indexes []int
+	for _, r := range here {
+		if r.PerNode && r.Answers() {
+			indexes = append(indexes, r.Index)
+		}
+	}
+	if len(indexes) == 0 || route.Node != "" || !IsPublished(b.s, route.System, route.Service) {
+		return
+	}
+	if route.Siblings == nil {
+		route.Siblings = map[string][]int{}
+	}
+	slices.Sort(indexes)
+	route.Siblings[here[0].Node] = slices.Compact(indexes)
+}
+
+// EachInstance returns the upstreams, with one for each instance where a node runs several.
+func (r Route) EachInstance() (all []Upstream) {
+	for _, u := range r.Upstreams {
+		if len(r.Siblings[u.Node]) == 0 {
+			all = append(all, u)
+		}
+		for _, index := range r.Siblings[u.Node] {
+			u.Sibling = Sibling(index + 1)
+			all = append(all, u)
+		}
+	}
+	return all
 }
 
 // Distances of upstreams.

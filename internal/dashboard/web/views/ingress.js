@@ -23,13 +23,14 @@ function certificateNote(certificate) {
 }
 
 /** @param {string} system @param {Api["IngressPath"]} path */
-function destination(system, { backends, redirect }) {
+function destination(system, { backends, redirect, upstream, files }) {
   if (redirect) return `Redirect to ${redirect}`;
+  if (upstream) return `${upstream}, outside the system`;
   if (backends.length === 0) return status("down", "an undeployed service");
   return backends.map(
     ({ service, port, share, upstreams }) => html`
       <div class="row wrap">
-        ${link(serviceLink(system, service), `${service}:${port}`)}
+        ${link(serviceLink(system, service), files ? `files of ${files}` : `${service}:${port}`)}
         ${share < 1 && percent(share)}
         ${upstreams.length > 0 ? muted(`on ${upstreams.join(", ")}`) : status("down", "no instance is up")}
       </div>
@@ -38,13 +39,17 @@ function destination(system, { backends, redirect }) {
 }
 
 /** @param {Api["IngressPath"]} path */
-const rules = ({ strip_prefix, protocol, allow, users, max_body }) =>
+const rules = ({ strip_prefix, protocol, allow, users, max_body, exact, forward_auth, affinity, compress }) =>
   dotted(
+    exact && "only this path",
     strip_prefix && "prefix stripped",
     protocol !== "http" && protocol,
     allow && `from ${allow.join(", ")}`,
     users && `password of ${users.join(", ")}`,
     max_body && `up to ${bytes(max_body)}`,
+    forward_auth && `admitted by ${forward_auth}`,
+    affinity && `affinity by ${affinity}`,
+    compress && "compressed",
   );
 
 /** @param {Api["DNSRecord"]} record */

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -190,7 +191,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		return offered && !stays || t.cutOff(target, u.Node)
 	}, func() { giveUp(errLeftRoute) })()
 	results := make(chan outcome)
-	f.attempt(ctx, Request{Target: target}, u, results)
+	f.attempt(ctx, Request{Target: target, Sibling: u.Sibling}, u, results)
 	select {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -213,7 +214,7 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 	if req.Target.Port == routing.AnyPort {
 		return f.enter(req)
 	}
-	c, err := dialInstance(ctx, u.Address, req)
+	c, err := f.dialAddress(ctx, u.Address, req)
 	if err != nil {
 		return nil, err
 	}
@@ -222,6 +223,17 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 		return nil, errLeftRoute
 	}
 	return c, nil
+}
+
+// dialAddress has the keeper connect if the client wants one of several instances. If it cannot, the address holds the client or
+// chooses for it.
+func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request) (net.Conn, error) {
+	if req.Sibling != 0 && !req.Datagrams {
+		if c, err := handoff.Enter(f.cfg.Dir, handoff.Entry{Address: address, Index: req.Sibling.Index()}); err == nil {
+			return c, nil
+		}
+	}
+	return dialInstance(ctx, address, req)
 }
 
 // dialInstance connects to an address of this node, from that address's host. Servers may trust 127.0.0.1, which the kernel would

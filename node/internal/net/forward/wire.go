@@ -15,7 +15,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, pinned, udp, insist and own
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist and own
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -30,6 +30,7 @@ type Request struct {
 	Target    routing.Target
 	Node      string // the id of the node that is asked
 	Number    uint16 // the port, if that of Target is routing.AnyPort
+	Sibling   routing.Sibling
 	Datagrams bool
 	Insist    bool // the sender has nothing better, so an upstream of last resort will do
 	OwnClient bool // the client is on the sender's machine, and no stranger at a shared port or an ingress
@@ -67,6 +68,9 @@ func (r Request) String() string {
 	if r.Number != 0 {
 		v.Set("number", strconv.Itoa(int(r.Number)))
 	}
+	if r.Sibling != 0 {
+		v.Set("sibling", strconv.Itoa(int(r.Sibling)))
+	}
 	return v.Encode()
 }
 
@@ -80,6 +84,9 @@ func ParseRequest(line string) (Request, error) {
 	}
 	if number, err := strconv.ParseUint(v.Get("number"), 10, 16); err == nil {
 		r.Number = uint16(number)
+	}
+	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
+		r.Sibling = routing.Sibling(sibling)
 	}
 	if v.Has("pinned") {
 		r.Target.Node = r.Node

@@ -1,7 +1,9 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -24,35 +28,49 @@ const (
 
 // balancer finds a connection to an instance for each request.
 type balancer struct {
-	dialer routing.Dialer
-	limits limits
-	held   *quota
+	dialer  routing.Dialer
+	limits  limits
+	held    *quota
+	log     *slog.Logger
+	warning rate.Sometimes // any visitor can cause one
 
 	mu       sync.Mutex // guards the rest, and all that is in the pools
 	pools    map[poolKey]*pool
 	sweepDue bool
 }
 
-func newBalancer(dialer routing.Dialer, l limits) *balancer {
-	return &balancer{dialer: dialer, limits: l, held: newQuota(l.held), pools: map[poolKey]*pool{}}
+func newBalancer(dialer routing.Dialer, l limits, log *slog.Logger) *balancer {
+	return &balancer{dialer: dialer, limits: l, log: log, warning: rate.Sometimes{Interval: time.Second}, held: newQuota(l.held), pools: map[poolKey]*pool{}}
 }
 
 // search is what one request needs, and what it has tried.
 type search struct {
-	target routing.Target
-	h2c    bool
-	client netip.Addr
-	broke  []string // nodes whose connection broke under the request
+	destination
+	client   netip.Addr
+	affinity state.Affinity
+	pinned   instanceID // from the visitor's cookie; 0 = none
+	node     string     // of the last connection
+	broke    []string   // nodes whose connection broke under the request
+	dialErr  error      // of the last attempt
 }
 
 // connect returns a connection with room for one request, which must be released. It waits while an instance is expected.
 func (b *balancer) connect(ctx context.Context, s *search) (*upstreamConn, error) {
 	var heldSince time.Time
 	for pause := minRedial; ; pause = min(2*pause, maxRedial) {
-		route, known, changed := b.dialer.Route(s.target)
+		route, known, changed := b.route(s.destination)
+		if s.affinity != "" {
+			route.Upstreams = route.EachInstance()
+		}
 		// A node declines while it knows its instance to be a last resort. Once all have been asked, that is good enough.
 		if c := b.tryEach(ctx, s, route.Upstreams, !heldSince.IsZero()); c != nil {
 			return c, nil
+		}
+		if hopeless := s.outside != "" || isMismatch(s.dialErr); hopeless && ctx.Err() == nil {
+			b.warning.Do(func() {
+				b.log.Warn("the ingress cannot connect", "to", cmp.Or(s.outside, s.target.Service), "err", s.dialErr)
+			})
+			return nil, errUpstreamFailed
 		}
 		if heldSince.IsZero() {
 			if !b.held.take(s.client) {
@@ -77,7 +95,7 @@ func (b *balancer) tryEach(ctx context.Context, s *search, upstreams []routing.U
 		if c == nil {
 			u := upstreams[i]
 			u.LastResort = u.LastResort || insist
-			c = b.dial(ctx, p, u)
+			c, s.dialErr = b.dial(ctx, p, u)
 		}
 		if c != nil {
 			return c
@@ -96,8 +114,8 @@ func (b *balancer) choose(s *search, upstreams []routing.Upstream) (int, *pool, 
 	var bestPool *pool
 	var bestRank rank
 	for i, u := range upstreams {
-		p := b.pool(poolKey{s.target, u.Node, s.h2c})
-		r := rankOf(i, u, p.inFlight, now.Before(p.avoidUntil) || slices.Contains(s.broke, u.Node))
+		p := b.pool(poolKey{s.destination, u.Node, u.Sibling})
+		r := s.rank(i, u, p.inFlight, now.Before(p.avoidUntil))
 		switch order := slices.Compare(r[:], bestRank[:]); {
 		case i == 0 || order < 0:
 			best, bestPool, bestRank, ties = i, p, r, 1
@@ -117,13 +135,19 @@ func (b *balancer) choose(s *search, upstreams []routing.Upstream) (int, *pool, 
 // rank orders upstreams; the lowest is the best.
 type rank [4]int
 
-func rankOf(index int, u routing.Upstream, inFlight int, failed bool) rank {
+func (s *search) rank(index int, u routing.Upstream, inFlight int, unreachable bool) rank {
 	failures := 0
-	if failed {
+	// A server may close an idle connection under a request. That alone must not cost a visitor the session.
+	if broke := slices.Contains(s.broke, u.Node) && (s.affinity == "" || len(s.broke) > 1); broke || unreachable {
 		failures = 1
 	}
-	if u.LastResort { // the table has silent nodes last
+	switch {
+	case u.LastResort && s.affinity != "":
+		return rank{1, failures, s.preference(u, index)}
+	case u.LastResort: // the table has silent nodes last
 		return rank{1, failures, index}
+	case s.affinity != "": // visitors stay, so the nearest instance would collect them all
+		return rank{0, failures, s.preference(u, inFlight)}
 	}
 	return rank{0, failures, inFlight, u.Distance}
 }

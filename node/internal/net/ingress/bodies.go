@@ -44,6 +44,9 @@ func (b *requestBody) Close() error { return nil }
 
 // empty waits for the first byte or the end.
 func (b *requestBody) empty() bool {
+	if b.ended.Load() {
+		return b.exchange.received.Load() == 0
+	}
 	b.exchange.watchdog.enter(reading)
 	defer b.exchange.watchdog.leave(reading)
 	ahead := bufio.NewReaderSize(b.source, 1)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // origin is where a connection comes from.
@@ -86,6 +87,21 @@ func (c client) dropForged(h http.Header) {
 	delete(h, "X-Original-Url")
 	delete(h, "X-Rewrite-Url")
 	delete(h, "Proxy")
+}
+
+// dropHeader removes a header in every spelling that CGI and its heirs take for it.
+func dropHeader(h http.Header, name string) {
+	fold := func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return '-'
+	}
+	for written := range h {
+		if len(written) == len(name) && strings.Map(fold, written) == strings.Map(fold, name) {
+			delete(h, written)
+		}
+	}
 }
 
 func isProxyHeader(name string) bool {

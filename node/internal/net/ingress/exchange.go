@@ -37,6 +37,9 @@ type exchange struct {
 	latency  time.Duration
 
 	body     requestBody
+	buffer   *bufferedBody // nil if the body is streamed
+	identity http.Header   // from forward authentication, for the service
+	cookies  []string      // for the response, whoever writes it
 	upstream *upstreamConn
 	watchdog watchdog
 	length   int64 // of the service's response, if it declares one
@@ -85,6 +88,7 @@ func (x *exchange) end(panicked any) {
 		}
 	}
 	x.releaseUpstream()
+	x.releaseBuffer()
 	upgraded := x.entry.Status == http.StatusSwitchingProtocols
 	if cause, own := errors.AsType[*refusal](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
 		x.fail(cmp.Or(cause, errClientLeft))
@@ -167,6 +171,9 @@ func (x *exchange) beginResponse(status int, h http.Header) {
 		if h["Alt-Svc"] = []string{*altSvc}; x.port == "" {
 			h["Alt-Svc"][0] = defaultAltSvc
 		}
+	}
+	for _, cookie := range x.cookies {
+		h.Add("Set-Cookie", cookie)
 	}
 	if x.match.rule == nil {
 		return

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httputil"
@@ -14,10 +15,7 @@ import (
 )
 
 // forward passes the request to a service, and its response back.
-func (x *exchange) forward() {
-	if timeout := x.match.rule.IdleTimeout; timeout > 0 {
-		x.watchdog.setTimeout(timeout)
-	}
+func (x *exchange) forward(w http.ResponseWriter) {
 	proxy := httputil.ReverseProxy{
 		Rewrite: x.rewrite, Transport: x, BufferPool: &copyBuffers, ErrorLog: silent,
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
@@ -25,7 +23,7 @@ func (x *exchange) forward() {
 			x.cancel(cmp.Or(cause, errUpstreamFailed))
 		},
 	}
-	proxy.ServeHTTP(x, x.request.WithContext(x.ctx))
+	proxy.ServeHTTP(w, x.request.WithContext(x.ctx))
 }
 
 // rewrite keeps the host, the path and the query as the client wrote them.
@@ -52,10 +50,28 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	if out.Body != nil {
 		out.Body = &x.body
 	}
+	x.setHeaders(out)
+}
+
+// setHeaders applies the model's headers, and then those of a forward authentication.
+func (x *exchange) setHeaders(out *http.Request) {
+	for name, value := range x.match.rule.RequestHeaders {
+		if dropHeader(out.Header, name); name == "Host" {
+			out.Host = cmp.Or(value, out.Host)
+		} else if value != "" {
+			out.Header[name] = []string{value}
+		}
+	}
+	for name, values := range x.identity {
+		if dropHeader(out.Header, name); len(values) > 0 {
+			out.Header[name] = values
+		}
+	}
 }
 
 func (x *exchange) describeClient(h http.Header) {
 	x.client.dropForged(h)
+	x.dropIdentity(h)
 	scheme, address := "http", []string{x.client.address.String()}
 	if x.client.https {
 		scheme = "https"
@@ -72,29 +88,48 @@ func isSafe(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// RoundTrip sends the request to an instance. It tries another only if that cannot make anything happen twice.
+// RoundTrip sends the request to the server of its rule.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
-	b, rule := x.server.balancer, x.match.rule
-	s := search{target: rule.nextBackend(b.dialer), client: x.client.address, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}
-	x.entry.Service = s.target.Service
-	if recent := &x.server.counters.recent; rule.IdleTimeout <= x.server.limits.response { // a longer one says that slow answers are usual
+	rule := x.match.rule
+	s := search{client: x.client.address, destination: destination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
+	if rule.UpstreamTLS != nil {
+		s.https, s.tls = true, *rule.UpstreamTLS
+	}
+	if s.outside == "" {
+		x.chooseBackend(rule, &s)
+	}
+	slowIsUsual := rule.IdleTimeout > x.server.limits.response
+	if recent := &x.server.counters.recent; !slowIsUsual && s.outside == "" {
 		recent.Begin(&x.watchdog, x.entry.System, x.entry.Service)
 		defer func() { recent.End(&x.watchdog, x.request.Context().Err() != nil, time.Now()) }()
 	}
-	for ; ; x.entry.Retries++ {
-		c, err := x.connect(&s)
+	response, err := x.send(r, &s, x.connect)
+	if x.entry.Upstream, x.entry.Retries = s.node, len(s.broke); err != nil {
+		return nil, err
+	}
+	x.rememberInstance(&s)
+	return x.accept(response)
+}
+
+// send sends a request to an instance. It tries another only if that cannot make anything happen twice.
+func (x *exchange) send(r *http.Request, s *search, connect func(context.Context, *search) (*upstreamConn, error)) (*http.Response, error) {
+	if s.outside != "" && !countHop(r.Header) {
+		return nil, errLoop
+	}
+	for {
+		c, err := connect(r.Context(), s)
 		if err != nil {
 			return nil, err
 		}
-		x.upstream, x.entry.Upstream = c, c.pool.node
+		x.upstream, s.node = c, c.pool.node
 		before := c.socket.writes.Load()
-		response, err := c.RoundTrip(r)
+		response, err := c.RoundTrip(x.buffer.attach(r))
 		if err == nil {
-			return x.accept(response)
+			return response, nil
 		}
-		unsent := c.socket.writes.Load() == before && !x.body.touched.Load()
+		unsent := c.socket.writes.Load() == before && (x.buffer != nil || !x.body.touched.Load())
 		x.releaseUpstream()
-		if x.ctx.Err() != nil || x.entry.Retries+1 == maxAttempts || !unsent && (r.Body != nil || !isSafe(r.Method)) {
+		if r.Context().Err() != nil || len(s.broke)+1 == maxAttempts || !unsent && (r.Body != nil || !isSafe(r.Method)) {
 			return nil, err
 		}
 		s.broke = append(s.broke, c.pool.node)

@@ -81,18 +81,35 @@ func (x *exchange) serveSite() *refusal {
 	if refused := x.passGuards(); refused != nil {
 		return refused
 	}
-	switch rule := x.match.rule; {
+	switch {
 	case x.site.Maintenance && !contains(x.site.MaintenanceAllow, x.client.address):
 		return errMaintenance
-	case rule == nil:
+	case x.match.rule == nil:
 		return errUnknownPath
+	}
+	if timeout := x.match.rule.IdleTimeout; timeout > 0 {
+		x.watchdog.setTimeout(timeout)
+	}
+	if admitted, refused := x.authenticate(); !admitted {
+		return refused
+	}
+	return x.serveRule(x.match.rule)
+}
+
+func (x *exchange) serveRule(rule *rule) *refusal {
+	switch {
 	case rule.Redirect != "":
 		x.redirect(cmp.Or(rule.RedirectStatus, http.StatusPermanentRedirect), x.match.location())
-	case len(rule.Backends) == 0:
+		return nil
+	case rule.Files != nil:
+		return x.serveFile(rule)
+	case len(rule.Backends) == 0 && rule.Upstream == "":
 		return errUnavailable
-	default:
-		x.forward()
 	}
+	if refused := x.bufferBody(rule); refused != nil {
+		return refused
+	}
+	x.respond(x.forward)
 	return nil
 }
 
@@ -110,6 +127,9 @@ func (x *exchange) passGuards() *refusal {
 				return errUnauthorized
 			}
 			x.entry.User = user
+		}
+		if guard.Forbidden {
+			return errForbiddenUpstream
 		}
 		if guard.MaxBody > 0 {
 			x.body.limit = min(x.body.limit, guard.MaxBody)

@@ -14,7 +14,9 @@ const (
 	maxConnections = 32768
 	maxHeld        = 8192
 	maxHeaderBytes = 64 << 10
-	maxStreams     = 250 // of one connection of HTTP/2 or 3
+	maxStreams     = 250       // of one connection of HTTP/2 or 3
+	maxBuffered    = 256 << 20 // of all requests together
+	maxCompressing = 256       // responses, each with about a megabyte of memory
 	// maxAttempts bounds how often a request is sent, because it may be what crashes the instances.
 	maxAttempts = 3
 )
@@ -24,6 +26,8 @@ type limits struct {
 	connections int
 	requests    int
 	held        int
+	buffered    int           // bytes
+	auth        time.Duration // for the whole answer of a forward authentication
 	header      time.Duration // for a handshake, and for a request's header
 	keepAlive   time.Duration // between a client's requests; above the 60 s of most balancers, so that they close first
 	client      time.Duration // of silence while the client has to send or read
@@ -36,7 +40,7 @@ type limits struct {
 
 func defaultLimits() limits {
 	l := limits{
-		connections: maxConnections, requests: maxConnections, held: maxHeld,
+		connections: maxConnections, requests: maxConnections, held: maxHeld, buffered: maxBuffered, auth: 30 * time.Second,
 		header: 10 * time.Second, keepAlive: 2 * time.Minute, client: time.Minute, response: 5 * time.Minute, hold: time.Minute,
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,
 	}

@@ -16,7 +16,7 @@ type match struct {
 
 // match takes a path as the client wrote it. It is not ok if ".." could lead from one rule to another.
 func (s *site) match(path string) (m match, ok bool) {
-	if len(s.rules) == 1 && s.rules[0].escaped == "" {
+	if len(s.rules) == 1 && s.rules[0].ignoresPath() {
 		return match{s.rules[0], path, s.rules}, true
 	}
 	readings, ok := looseReadings(path)
@@ -28,6 +28,10 @@ func (s *site) match(path string) (m match, ok bool) {
 		if rest, found := r.cut(path); found {
 			if m.rule == nil {
 				m.rule, m.rest = r, rest
+			}
+			if r.Exact && path == r.escaped+r.finalSlash() {
+				certain = len(r.loose) + 1 // also that none follows
+				break
 			}
 			if path[:len(path)-len(rest)] == r.escaped {
 				certain = len(r.loose)
@@ -55,10 +59,26 @@ func (r *rule) cut(path string) (rest string, found bool) {
 		}
 		path = path[1+len(segment):]
 	}
+	if r.Exact {
+		return "", path == r.finalSlash()
+	}
 	return path, true
 }
 
+// ignoresPath reports whether all paths are the same to the rule. A server that authenticates may have rules for them.
+func (r *rule) ignoresPath() bool { return r.escaped == "" && !r.Exact && r.Auth == nil }
+
+func (r *rule) finalSlash() string {
+	if strings.HasSuffix(r.Prefix, "/") {
+		return "/"
+	}
+	return ""
+}
+
 func (r *rule) covers(reading []string) bool {
+	if r.Exact {
+		return slices.Equal(reading, r.loose)
+	}
 	return len(reading) >= len(r.loose) && slices.Equal(reading[:len(r.loose)], r.loose)
 }
 

@@ -20,9 +20,9 @@ const (
 )
 
 type poolKey struct {
-	target routing.Target
-	node   string
-	h2c    bool
+	destination
+	node    string
+	sibling routing.Sibling
 }
 
 // pool has the connections to one upstream. That of http.Transport cannot bound their age.
@@ -110,8 +110,8 @@ func (c *upstreamConn) retire() {
 	}
 }
 
-// dial opens a connection for a request that choose has counted. It returns nil if that fails.
-func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) *upstreamConn {
+// dial opens a connection for a request that choose has counted.
+func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upstreamConn, error) {
 	c := &upstreamConn{socket: &upstreamSocket{closed: make(chan struct{})}, pool: p, version: u.Version, requests: 1}
 	transport := &http.Transport{
 		DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeaderBytes, Protocols: new(http.Protocols),
@@ -119,7 +119,7 @@ func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) *upstr
 		DialContext: func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			c.socket.Conn, err = b.dialer.DialUpstream(ctx, p.target, u)
+			c.socket.Conn, err = b.open(ctx, p.destination, u)
 			return c.socket, err
 		},
 	}
@@ -135,13 +135,13 @@ func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) *upstr
 		if p.inFlight--; ctx.Err() == nil {
 			p.avoidUntil = time.Now().Add(avoidFor)
 		}
-		return nil
+		return nil, err
 	}
 	c.expires = time.Now().Add(b.limits.poolAge)
 	if p.h2c {
 		p.open = append(p.open, c)
 	}
-	return c
+	return c, nil
 }
 
 func (b *balancer) release(c *upstreamConn) {
@@ -167,7 +167,7 @@ func (b *balancer) sweep() {
 	b.sweepDue = false
 	now := time.Now()
 	for key, p := range b.pools {
-		route, _, _ := b.dialer.Route(p.target)
+		route, _, _ := b.route(p.destination)
 		p.open = slices.DeleteFunc(p.open, func(c *upstreamConn) bool {
 			if !slices.ContainsFunc(route.Upstreams, func(u routing.Upstream) bool { return c.current(u, now) }) {
 				c.retire()

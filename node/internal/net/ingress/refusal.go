@@ -19,23 +19,28 @@ type refusal struct {
 func (r *refusal) Error() string { return r.text }
 
 var (
-	errBadTarget       = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's method, host or path is malformed."}
-	errDotSegment      = &refusal{http.StatusBadRequest, accesslog.BadRequest, `A path must not contain "..".`}
-	errBadBody         = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's body is malformed or incomplete."}
-	errConnect         = &refusal{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
-	errUnknownHost     = &refusal{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
-	errUnknownPath     = &refusal{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
-	errMisdirected     = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site."}
-	errNotAllowed      = &refusal{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
-	errUnauthorized    = &refusal{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
-	errTooLarge        = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
-	errMaintenance     = &refusal{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
-	errOverloaded      = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
-	errUnavailable     = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
-	errUpstreamFailed  = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
-	errUpstreamTimeout = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
-	errClientTimeout   = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
-	errClientLeft      = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client has left."}
+	errBadTarget         = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's method, host or path is malformed."}
+	errDotSegment        = &refusal{http.StatusBadRequest, accesslog.BadRequest, `A path must not contain "..".`}
+	errBadBody           = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's body is malformed or incomplete."}
+	errConnect           = &refusal{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
+	errUnknownHost       = &refusal{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
+	errUnknownPath       = &refusal{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
+	errMisdirected       = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site."}
+	errNotAllowed        = &refusal{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
+	errUnauthorized      = &refusal{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
+	errTooLarge          = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
+	errMaintenance       = &refusal{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
+	errOverloaded        = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
+	errUnavailable       = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
+	errUpstreamFailed    = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
+	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
+	errClientTimeout     = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
+	errNoFile            = &refusal{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}
+	errReadOnly          = &refusal{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read."}
+	errAuthFailed        = &refusal{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
+	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server."}
+	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The site's server leads back to the site."}
+	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client has left."}
 )
 
 const (
@@ -59,6 +64,8 @@ func (x *exchange) refuse(r *refusal) {
 	switch r.status {
 	case http.StatusUnauthorized:
 		h.Set("WWW-Authenticate", fmt.Sprintf(`Basic realm=%q, charset="UTF-8"`, x.entry.Host))
+	case http.StatusMethodNotAllowed:
+		h.Set("Allow", "GET, HEAD")
 	case http.StatusServiceUnavailable:
 		h.Set("Retry-After", "30")
 	}

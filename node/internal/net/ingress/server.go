@@ -20,9 +20,10 @@ import (
 
 // Config is what a Server needs.
 type Config struct {
-	Dialer routing.Dialer
-	LogDir string // of the access log
-	Log    *slog.Logger
+	Dialer   routing.Dialer
+	LogDir   string // of the access log
+	Packages string // the directory that has each package under its tree id
+	Log      *slog.Logger
 }
 
 // Server is the ingress of one proxy. Its setters apply to later requests and handshakes, and cut nothing.
@@ -35,6 +36,9 @@ type Server struct {
 	counters    *counters
 	connections *quota
 	requests    *quota
+	buffered    *quota // blocks of requests
+	compressing *quota
+	packages    string
 
 	sites        atomic.Pointer[sites]
 	certificates atomic.Pointer[map[string]*tls.Certificate] // by host of a site
@@ -56,8 +60,9 @@ func New(cfg Config) *Server { return newServer(cfg, defaultLimits()) }
 
 func newServer(cfg Config, l limits) *Server {
 	s := &Server{
-		log: cfg.Log, limits: l, balancer: newBalancer(cfg.Dialer, l), accessLog: accesslog.NewWriter(cfg.LogDir, cfg.Log),
+		log: cfg.Log, limits: l, balancer: newBalancer(cfg.Dialer, l, cfg.Log), accessLog: accesslog.NewWriter(cfg.LogDir, cfg.Log),
 		counters: newCounters(), connections: newQuota(l.connections), requests: newQuota(l.requests),
+		buffered: newQuota(l.buffered / len(copyBuffer{})), compressing: newQuota(maxCompressing), packages: cfg.Packages,
 	}
 	s.running, s.stopRunning = context.WithCancel(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.running)

@@ -85,7 +85,7 @@ func (r *rule) nextBackend(dialer routing.Dialer) routing.Target {
 	defer r.mu.Unlock()
 	best, total := 0, 0
 	for i, b := range r.Backends {
-		if route, _, _ := dialer.Route(b.Target); !route.Expected && len(route.Upstreams) == 0 {
+		if isStopped(dialer, b.Target) {
 			continue
 		}
 		if r.credit[i] += b.Weight; total == 0 || r.credit[i] > r.credit[best] {
@@ -95,4 +95,9 @@ func (r *rule) nextBackend(dialer routing.Dialer) routing.Target {
 	}
 	r.credit[best] -= total
 	return r.Backends[best].Target
+}
+
+func isStopped(dialer routing.Dialer, t routing.Target) bool {
+	route, _, _ := dialer.Route(t)
+	return !route.Expected && len(route.Upstreams) == 0
 }

@@ -1,15 +1,16 @@
 package ingress
 
 import (
+	"context"
 	"errors"
 	"reflect"
 	"slices"
 )
 
 // connect finds an instance for the request. If a deployment replaces its service meanwhile, the request goes to the new one.
-func (x *exchange) connect(s *search) (*upstreamConn, error) {
+func (x *exchange) connect(ctx context.Context, s *search) (*upstreamConn, error) {
 	b := x.server.balancer
-	c, err := b.connect(x.ctx, s)
+	c, err := b.connect(ctx, s)
 	if !errors.Is(err, errUnavailable) {
 		return c, err
 	}
@@ -17,9 +18,8 @@ func (x *exchange) connect(s *search) (*upstreamConn, error) {
 	if next == nil {
 		return nil, err
 	}
-	s.target = next.nextBackend(b.dialer)
-	x.entry.Service = s.target.Service
-	return b.connect(x.ctx, s)
+	x.chooseBackend(next, s)
+	return b.connect(ctx, s)
 }
 
 // successor returns the rule that matches the request now, if only its backends are new: the request has passed no other guards.

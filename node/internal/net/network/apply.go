@@ -127,7 +127,7 @@ func (a *applier) publishRoutes(ctx context.Context) error {
 
 func (a *applier) build(ctx context.Context, in input) {
 	s, before := in.state, a.hosts.known
-	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.of(ctx, s)}
+	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.of(ctx, s), Ingress: a.cfg.Address, OtherPorts: !a.cfg.Ports.areUsual()}
 	if (a.built != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.outranks(in) {
 		sites := routing.Sites(s, a.cfg.Node, func(system, name string) []byte { return a.cfg.Secret(s, system, name) })
 		routing.KeepPlain(sites, a.stored.Sites, a.secure)
@@ -138,7 +138,7 @@ func (a *applier) build(ctx context.Context, in input) {
 }
 
 func (a *applier) setSockets(ctx context.Context, s *state.State) (status health.Proxy, err error) {
-	wanted := wantedSockets(s, a.stored.Routes, a.cfg.Bind, a.ports)
+	wanted := wantedSockets(s, a.stored.Routes, a.cfg, a.ports)
 	sockets, failed := maps.Clone(wanted), map[string]string{}
 	for name, socket := range wanted {
 		if service := serviceAt(s, a.cfg.Node, socket.Port); service != "" {
@@ -207,7 +207,7 @@ func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.
 
 // setNames gives out no names whose addresses would lead nowhere.
 func (a *applier) setNames(ctx context.Context) error {
-	names := a.stored.Table.Names
+	names := a.stored.Table.AllNames()
 	return a.names.update(names, func() error {
 		redirects, err := a.cfg.Keeper.Redirects(ctx)
 		if err != nil {

@@ -32,7 +32,8 @@ type Config struct {
 	Node        string // this node's id
 	Bind        string // HOST:PORT of the mesh
 	Ports       Ports
-	Credentials []byte // of the proxy, for links
+	Address     netip.Addr // on which the ingress listens; invalid = see ingressHost
+	Credentials []byte     // of the proxy, for links
 	Keeper      *keeper.Client
 	Relay       Relay
 	Secret      func(s *state.State, system, name string) []byte

@@ -33,7 +33,7 @@ func TestOnlyNeededPortsArePublic(t *testing.T) {
 		if c.tls != "" {
 			routes.Sites = []routing.Site{{TLS: c.tls}}
 		}
-		got := wantedSockets(s, routes, "10.0.0.1:7878", func() Ports { return Ports{81, 444} })
+		got := wantedSockets(s, routes, Config{Bind: "10.0.0.1:7878"}, func() Ports { return Ports{81, 444} })
 		if maps.DeleteFunc(got, func(_ string, s keeper.ProxySocket) bool { return s.Loopback }); !maps.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}

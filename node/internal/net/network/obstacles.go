@@ -62,7 +62,7 @@ func (n *Network) TakenPorts(ctx context.Context, s *state.State, tls bool) (tak
 		if !p.needed || p.held != 0 || serviceAt(s, n.cfg.Node, p.port) != "" { // the plan knows of services
 			continue
 		}
-		err := activate.CheckPort(ctx, p.name, ingressHost(s, n.cfg.Node), p.port, func(pid int) bool { return pid != 0 && pid == n.cfg.Keeper.PID() })
+		err := activate.CheckPort(ctx, p.name, n.cfg.ingressHost(s, n.cfg.Node), p.port, func(pid int) bool { return pid != 0 && pid == n.cfg.Keeper.PID() })
 		if _, is := errors.AsType[*activate.PortTakenError](err); is {
 			taken = append(taken, err.Error())
 		}

@@ -37,6 +37,10 @@ func (p Ports) Check() error {
 	return nil
 }
 
+func (p Ports) areUsual() bool {
+	return cmp.Or(p.HTTP, state.HTTPPort) == state.HTTPPort && cmp.Or(p.HTTPS, state.HTTPSPort) == state.HTTPSPort
+}
+
 func (p Ports) withDefaults(ctx context.Context) Ports {
 	const unprivileged = 8000
 	orUsual := func(chosen, usual int) int {
@@ -49,7 +53,7 @@ func (p Ports) withDefaults(ctx context.Context) Ports {
 }
 
 // wantedSockets returns the sockets that the routes need, by name.
-func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func() Ports) map[string]keeper.ProxySocket {
+func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
 	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
 	host := s.ListenHost(table.Node)
 	if len(table.Routes) > 0 {
@@ -62,7 +66,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 		}
 	}
 	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
-		linkHost, digits, _ := net.SplitHostPort(bind) // the mesh listens there
+		linkHost, digits, _ := net.SplitHostPort(cfg.Bind) // the mesh listens there
 		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
 		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, servedHere) {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
@@ -71,7 +75,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 			sockets[proxy.SharedSocket(target)] = keeper.ProxySocket{Host: host, TCP: true}
 		}
 	}
-	host = ingressHost(s, table.Node)
+	host = cfg.ingressHost(s, table.Node)
 	for _, site := range routes.Sites {
 		sockets[proxy.SocketHTTP] = keeper.ProxySocket{Host: host, Port: ports().HTTP, TCP: true}
 		if site.TLS != state.TLSOff {
@@ -83,7 +87,10 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 }
 
 // ingressHost returns where a node's ingress listens; "" = on all addresses.
-func ingressHost(s *state.State, node string) string {
+func (c Config) ingressHost(s *state.State, node string) string {
+	if c.Address.IsValid() {
+		return c.Address.String()
+	}
 	if host := s.ListenHost(node); hostaddr.IsLoopback(host) {
 		return host
 	}

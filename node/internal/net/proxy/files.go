@@ -25,7 +25,11 @@ const (
 	FileIdentity     File = "link.pem"          // read only at the start
 )
 
-const accessLogDir = "access"
+// Directories, from that of the proxy.
+const (
+	accessLogDir = "access"
+	packagesDir  = "../packages"
+)
 
 // Routes is what a proxy serves. Sites and their routes change together.
 type Routes struct {

@@ -47,7 +47,7 @@ func open(log *slog.Logger) (*process, error) {
 	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Dir: ".", Log: log}); err != nil {
 		return nil, err
 	}
-	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, LogDir: accessLogDir, Log: log})
+	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, LogDir: accessLogDir, Packages: packagesDir, Log: log})
 	p.systems.Store(new(map[netip.Addr]string))
 	for _, name := range []File{FileRoutes, FileCertificates} {
 		content, err := os.ReadFile(string(name))
@@ -70,13 +70,13 @@ func (p *process) load(name File, content []byte) error {
 			return err
 		}
 		systems := map[netip.Addr]string{}
-		for _, name := range r.Table.Names {
+		for _, name := range r.Table.AllNames() {
 			systems[routing.ResolverAddress(name.System)] = name.System
 		}
 		p.ingress.SetUnbound(r.Unbound)
 		p.ingress.SetSites(r.Sites) // first, so that a request whose route ends finds the site's new service
 		p.forward.SetTable(r.Table)
-		p.resolver.SetNames(r.Table.Names)
+		p.resolver.SetNames(r.Table.AllNames())
 		p.systems.Store(&systems)
 	case FileCertificates:
 		var c routing.Certificates

@@ -33,7 +33,7 @@ func newZone(names []routing.Name) *zone {
 				}
 			}
 		}
-		if reverse, err := dns.ReverseAddr(n.Address.String()); err == nil {
+		if reverse, err := dns.ReverseAddr(n.Address.String()); err == nil && n.Full != "" {
 			z.pointers[reverse] = dns.CanonicalName(n.Full)
 		}
 	}

@@ -1,0 +1,111 @@
+package ingress
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"mime"
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const indexFile = "index.html"
+
+// webTypes are missing from Go's table, and a machine may have none of its own.
+var webTypes = map[string]string{
+	".woff": "font/woff", ".woff2": "font/woff2", ".ttf": "font/ttf", ".otf": "font/otf",
+	".map": "application/json", ".webmanifest": "application/manifest+json",
+}
+
+// serveFile answers from a package. Every file is opened through an os.Root, which no name and no link can leave.
+func (x *exchange) serveFile(r *rule) *refusal {
+	if x.request.Method != http.MethodGet && x.request.Method != http.MethodHead {
+		return errReadOnly
+	}
+	name, ok := fileName(x.entry.Path, r.Files.At)
+	if !ok {
+		return errNoFile
+	}
+	root, tree := x.server.openPackage(r.Packages)
+	if root == nil {
+		return errUnavailable
+	}
+	defer root.Close()
+	file, isIndex := findFile(root, *r.Files, name)
+	if file == nil {
+		return errNoFile
+	}
+	defer file.Close()
+	if isIndex && !r.Exact && !strings.HasSuffix(x.entry.Path, "/") { // its relative links need the slash
+		x.redirect(http.StatusTemporaryRedirect, x.entry.Path+"/")
+		return nil
+	}
+	h, extension := x.Header(), strings.ToLower(path.Ext(file.Name()))
+	if known := cmp.Or(webTypes[extension], mime.TypeByExtension(extension)); known != "" {
+		h.Set("Content-Type", known)
+	}
+	// A package never changes. Times would not do: after a rollback the right file is the older one.
+	h.Set("Etag", fmt.Sprintf(`"%x"`, hashOf(tree, *r.Files, name)))
+	h.Set("Cache-Control", "no-cache")
+	x.respond(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })
+	return nil
+}
+
+// fileName returns the name that a request's path has below a prefix; "." for the prefix itself. It is not ok for hidden files, or
+// if another path would name the same file: the guards of that one might be stricter.
+func fileName(requested, prefix string) (name string, ok bool) {
+	segments := strings.Split(strings.TrimSuffix(requested, "/"), "/")
+	segments = segments[min(len(segments), 1+strings.Count(strings.TrimSuffix(prefix, "/"), "/")):]
+	for i, written := range segments {
+		segments[i] = unescape(written)
+		hidden := strings.HasPrefix(segments[i], ".") && segments[i] != ".well-known"
+		if hidden || written == "" || strings.ContainsAny(segments[i], "/\\\x00") {
+			return "", false
+		}
+	}
+	name = cmp.Or(strings.Join(segments, "/"), ".")
+	return name, fs.ValidPath(name)
+}
+
+// openPackage returns the first of the versions that the node has, or nil.
+func (s *Server) openPackage(trees []string) (_ *os.Root, tree string) {
+	for _, tree := range trees {
+		if root, err := os.OpenRoot(filepath.Join(s.packages, tree)); err == nil {
+			return root, tree
+		}
+	}
+	return nil, ""
+}
+
+// findFile opens the file with a name, the index of the directory with that name, or the fallback. It returns nil without any.
+func findFile(pkg *os.Root, files state.IngressFiles, name string) (_ *os.File, isIndex bool) {
+	dir, err := pkg.OpenRoot(files.Root)
+	if err != nil {
+		if name == "." {
+			return openRegular(pkg, files.Root), false
+		}
+		return nil, false
+	}
+	defer dir.Close()
+	if file := openRegular(dir, name); file != nil {
+		return file, false
+	}
+	if file := openRegular(dir, path.Join(name, indexFile)); file != nil {
+		return file, true
+	}
+	return openRegular(dir, files.Fallback), false
+}
+
+func openRegular(dir *os.Root, name string) *os.File {
+	if info, err := dir.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	file, _ := dir.Open(name) // nil after an error
+	return file
+}
