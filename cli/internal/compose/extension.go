@@ -156,11 +156,12 @@ type entry struct {
 	settings
 	service    string
 	host, path string
-	port       int // 0 for a redirect
+	port       int         // 0 if the requests do not go to the service
+	auth       servicePort // of its forward_auth, if that is a service
 }
 
 func (t *translator) readEntries(s *service) {
-	known := slices.DeleteFunc(append(attributesOf("ingress"), "host", "path", "strip_prefix", "dns"), func(key string) bool { return key == "service" || key == "weights" })
+	known := slices.DeleteFunc(append(attributesOf("ingress"), "host", "path", "strip_prefix", "exact", "dns"), func(key string) bool { return key == "service" || key == "weights" })
 	targets := declaredPorts(s.ServiceConfig)
 	for _, item := range listOf(s.extension.values["ingress"]) {
 		if host, ok := item.(string); ok {
@@ -173,12 +174,14 @@ func (t *translator) readEntries(s *service) {
 		if e.has("path") {
 			e.path = fmt.Sprint(e.values["path"])
 		}
-		if e.port, _ = typed(e.values["port"]).(int); !e.has("port") && !e.has("redirect") && len(targets) == 1 {
+		elsewhere := e.has("redirect") || e.has("files") || e.has("upstream")
+		if e.port, _ = typed(e.values["port"]).(int); !e.has("port") && !elsewhere && len(targets) == 1 {
 			e.port = targets[0]
 		}
-		if e.port == 0 && !e.has("redirect") {
+		if e.port == 0 && !elsewhere {
 			t.fail(e.at, fmt.Sprintf("Write ingress: {host: %s, port: 80}, with the port inside the container.", e.host), "the ingress of %s does not say which port", s.Name)
 		}
+		t.resolveEntry(&e)
 		s.entries = append(s.entries, e)
 	}
 }
@@ -211,7 +214,7 @@ func (t *translator) entry(e entry, seen map[string]string) {
 		e.values["service"], e.values["port"] = e.service, portName(e.port)
 	}
 	var own []string
-	if e.path != "/" {
+	if e.path != "/" || typed(e.values["exact"]) == true {
 		own = attributesOf("path")
 		t.block(e.at.in("path"), "path", e.path, func() { t.pass(e.settings, own...) })
 	}

@@ -123,10 +123,9 @@ func (t *translator) ports(s *service) {
 	if exposed := numbers(s.Expose); s.isServer() && len(ports) == 0 && len(exposed) > 0 { // it has only a declared port
 		ports[exposed[0]] = port{at: s.at.in("expose")}
 	}
-	t.readEntries(s)
-	for _, e := range s.entries {
-		if _, published := ports[e.port]; !published && e.port != 0 {
-			ports[e.port] = port{at: e.at}
+	for target, at := range t.ingressPorts(s) {
+		if _, published := ports[target]; !published {
+			ports[target] = port{at: at}
 		}
 	}
 	for _, target := range slices.Sorted(maps.Keys(ports)) {

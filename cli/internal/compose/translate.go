@@ -83,6 +83,11 @@ func (t *translator) write(images map[string]image.Config) {
 	}
 	t.backups(t.defaults) // checks its keys, even if there is no state
 	t.findWritable()
+	for _, s := range t.services { // first, because one may need a port of another
+		if !s.isJob {
+			t.readEntries(s)
+		}
+	}
 	if !t.project.FirstTranslation {
 		t.line(nil, api.TranslationMark)
 	}

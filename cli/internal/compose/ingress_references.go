@@ -1,0 +1,89 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
+)
+
+// servicePort is a port inside the container of a service, which has its name in the model.
+type servicePort struct {
+	service string
+	port    int
+}
+
+// resolveEntry rewrites what names files or services of the project in the terms of the model.
+func (t *translator) resolveEntry(e *entry) {
+	e.values = maps.Clone(e.values)
+	if dir, ok := e.values["files"].(string); ok {
+		e.values["files"] = t.servedPackage(e.at.in("files"), filepath.Clean(joined(t.project.Dir, dir)))
+	}
+	if file, ok := e.values["upstream_ca"].(string); ok && !strings.Contains(file, "-----BEGIN") {
+		text, err := textfile.ReadFile(joined(t.project.Dir, file), textfile.MaxSetting)
+		if err != nil {
+			t.fail(e.at.in("upstream_ca"), "Name a file with certificates as PEM.", "%v", err)
+		}
+		e.values["upstream_ca"] = string(text)
+	}
+	if address, ok := e.values["forward_auth"].(string); ok {
+		t.resolveAuth(e, address)
+	}
+}
+
+// servedPackage returns the name of the package with a directory's files.
+func (t *translator) servedPackage(at place, dir string) string {
+	shown := t.relative(dir)
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		t.fail(at, "Write files: ./public. The files of a volume or an image need a service that serves them.", "%s is no directory", shown)
+		return ""
+	}
+	if _, hasProject := below(dir, t.project.Dir); hasProject {
+		t.fail(at, "Move the site into a directory of its own.", "serving %s would publish the whole project", shown)
+	}
+	for _, volume := range t.writable {
+		if _, inside := below(volume, dir); inside {
+			t.warn(at, "Let a service serve them.", "visitors do not see what services write to %s", shown)
+			break
+		}
+	}
+	return t.addStore(shown, &store{at: at, name: t.storeName(filesPackage, dir), path: dir}).name
+}
+
+// resolveAuth also takes http://SERVICE:PORT/PATH, as Traefik's labels have it. It leaves what names no service to the parser.
+func (t *translator) resolveAuth(e *entry, address string) {
+	authority, path, _ := strings.Cut(strings.TrimPrefix(address, "http://"), "/")
+	name, digits, hasPort := strings.Cut(authority, ":")
+	s := t.byName[name]
+	if s == nil {
+		return
+	}
+	port, _ := strconv.Atoi(digits)
+	if declared := declaredPorts(s.ServiceConfig); !hasPort && len(declared) == 1 {
+		port = declared[0]
+	}
+	if port <= 0 {
+		t.fail(e.at.in("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port")
+		return
+	}
+	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)
+}
+
+// ingressPorts returns the ports of a service that any ingress needs, each with the first place that says so.
+func (t *translator) ingressPorts(s *service) map[int]place {
+	ports := map[int]place{}
+	for _, owner := range t.services {
+		for _, e := range owner.entries {
+			for _, needed := range []servicePort{{e.service, e.port}, e.auth} {
+				if needed.service == s.name && needed.port != 0 && ports[needed.port] == nil {
+					ports[needed.port] = e.at
+				}
+			}
+		}
+	}
+	return ports
+}
