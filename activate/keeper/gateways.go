@@ -82,6 +82,16 @@ func (g *gateways) listen(dir string, dial func(handoff.Entry) (net.Conn, error)
 	})
 }
 
+// closeEntries leaves the socket's file, which may be another keeper's by now.
+func (g *gateways) closeEntries() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.entries != nil {
+		g.entries.SetUnlinkOnClose(false)
+		g.entries.Close()
+	}
+}
+
 func serveEntries(l *net.UnixListener, dial func(handoff.Entry) (net.Conn, error)) {
 	for {
 		switch c, err := l.AcceptUnix(); {

@@ -217,6 +217,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	k.stopAll(func(Spec) time.Duration { return 0 })
 	k.floating.Close()
 	k.proxy.close()
+	k.gateways.closeEntries()
 	if !h.replaced() {
 		_ = os.Remove(filepath.Join(handoff.Dir(h.dir), handoff.ContainersName))
 		_ = os.Remove(socketPath(h.dir))
