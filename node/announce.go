@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -29,7 +30,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			continue
 		}
 		sick := n.disk.Sick()
+		looked := n.looks.begin()
 		told, err := n.announce(ctx, have, sick, sick != last)
+		close(looked)
 		if err == nil && told {
 			last = sick
 			retry.Reset()
@@ -39,12 +42,39 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			n.log.Debug("announcing", "err", err)
 			wait.For(ctx, retry.Next())
 		case told && !n.awaitsRedirects():
-			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
+			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
 		default:
-			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
+			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)
 		}
 	}
 	return nil
+}
+
+// looks lets others wait for a round of announceLoop that begins after they ask.
+type looks struct {
+	wanted chan struct{}                 // capacity 1
+	next   atomic.Pointer[chan struct{}] // closed at the end of the round that begins next
+}
+
+func newLooks() *looks {
+	l := &looks{wanted: make(chan struct{}, 1)}
+	l.next.Store(new(make(chan struct{})))
+	return l
+}
+
+// begin returns the channel to close at the end of this round.
+func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct{}))) }
+
+// lookAgain returns when this node has examined its machine anew, and has tried to announce any change.
+func (n *Node) lookAgain(ctx context.Context) error {
+	n.agent.Lacks.Expire()
+	looked := *n.looks.next.Load()
+	select {
+	case n.looks.wanted <- struct{}{}:
+	default:
+	}
+	wait.Until(ctx, time.Time{}, looked)
+	return ctx.Err()
 }
 
 // announce updates this node's record in State if it is out of date, or if force is set.

@@ -80,6 +80,7 @@ type Node struct {
 
 	oldKeeper     atomic.Bool // see state.OldKeeper
 	redirecting   redirectsFact
+	looks         *looks
 	keeperStarted chan struct{} // capacity 1: oldKeeper may have changed
 
 	restarted bool   // the agent has restarted within this process
@@ -379,10 +380,11 @@ func (n *Node) openAgent(context.Context) error {
 			return n.api.Replace(ctx, r, why)
 		},
 		Tally: func(ctx context.Context, q health.TallyQuery) health.Tallies { return n.api.Tally(ctx, q) }})
+	n.looks = newLooks()
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
 		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root, Network: n.network,
-		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
+		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, LookAgain: n.lookAgain, GrantLease: n.leader.GrantLease})
 	n.states.UseRemotes(n.api.Depot())
 	n.admits.Store(true)
 	return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -36,7 +37,11 @@ const nobody = 65534
 func Check(ctx context.Context, r types.Requirement) error {
 	path, err := runner.Find(r.Program)
 	if err != nil {
-		return &LackError{r, "there is no such program in " + runner.Path}
+		why := "there is no such program in " + runner.Path
+		if name := ospackage.Of(r.Program); name != ospackage.Unknown {
+			why += "; install the package " + name
+		}
+		return &LackError{r, why}
 	}
 	if r.Operator == "" {
 		return nil

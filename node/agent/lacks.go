@@ -99,5 +99,14 @@ func (l *Lacks) Still(ctx context.Context, announced string) string {
 	return strings.Join(slices.Sorted(maps.Keys(l.found)), lacksBounds)
 }
 
+// Expire has the next call of Still check all programs again.
+func (l *Lacks) Expire() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for text := range l.found {
+		l.found[text] = time.Time{}
+	}
+}
+
 // Found returns a channel that signals when another program is found to be missing.
 func (l *Lacks) Found() <-chan struct{} { return l.changed }

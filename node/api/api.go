@@ -284,6 +284,11 @@ type BuildRequest struct {
 	Network bool              `json:"network,omitempty"` // without it the build reaches nobody
 	For     string            `json:"for,omitempty"`     // the kind of machine, as in "linux/arm64", of which a node is to build; "" = this one
 	Uses    map[string]string `json:"uses,omitempty"`    // service -> tree id: packages that the command or the environment name
+
+	// These choose the node, and are no input of the build.
+	Requires []string `json:"requires,omitempty"` // of the service; nodes that have them are preferred
+	Pinned   []string `json:"pinned,omitempty"`   // the nodes to which the service is pinned; they are preferred
+	Here     bool     `json:"here,omitempty"`     // build on the node that is asked, and on no other
 }
 
 // BuildEvent is one line of the answer to POST /v1/builds; the last one has Output or Error set.

@@ -177,13 +177,18 @@ func (b *Builder) Build(ctx context.Context, req api.BuildRequest, send func(lin
 }
 
 func (b *Builder) build(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
-	input := inputOf(req)
-	if out, _ := b.known(ctx, b.cfg.Replica.State(), input, req); out != "" {
+	if out, _ := b.known(ctx, b.cfg.Replica.State(), inputOf(req), req); out != "" {
 		return api.BuildEvent{Output: out, Cached: true}, nil
 	}
-	if req.For != "" && req.For != b.own() {
-		return b.elsewhere(ctx, req, log)
+	if req.Here && cmp.Or(req.For, b.own()) == b.own() {
+		return b.here(ctx, req, log)
 	}
+	return b.place(ctx, req, log)
+}
+
+// here runs a build on this node.
+func (b *Builder) here(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
+	input := inputOf(req)
 	release, err := b.take(ctx, func() { log("waiting for another build on this node") })
 	if err != nil {
 		return api.BuildEvent{}, err

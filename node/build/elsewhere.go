@@ -30,41 +30,109 @@ func (b *Builder) own() string {
 	return cmp.Or(systemOf(b.cfg.Replica.State().Nodes.At(b.cfg.Node)), runtime.GOOS+"/"+runtime.GOARCH)
 }
 
-// elsewhere runs a build on a node of the requested platform, and fetches the package.
-func (b *Builder) elsewhere(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
-	s := b.cfg.Replica.State()
-	var able, down []string
+// place runs a build on the first node that has its programs. A build that fails for another reason is not repeated.
+func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
+	s, platform := b.cfg.Replica.State(), cmp.Or(req.For, b.own())
+	nodes, err := nodesFor(s, b.cfg.Node, b.own(), platform)
+	if err != nil {
+		return api.BuildEvent{}, err
+	}
+	var lacks []lack
+	var failed *api.Error // the first build that lacked something
+	for queue := rank(s, b.cfg.Node, nodes, req.Pinned, b.lacking(ctx, nodes, req.Requires)); len(queue) > 0; {
+		id := queue[0]
+		queue = queue[1:]
+		ev, buildErr := b.on(ctx, id, req, log)
+		isOwnFault := api.CodeOf(buildErr) == api.CodeBuildFailed
+		if buildErr == nil || ctx.Err() != nil || !isOwnFault && id == b.cfg.Node {
+			return ev, buildErr
+		}
+		if !isOwnFault {
+			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("build: %s, which has %s, could not do it: %v", s.NodeName(id), platform, buildErr), Hint: "See isonomia members."}
+			log(err.Error())
+			continue
+		}
+		said, _ := errors.AsType[*api.Error](buildErr)
+		tool, found := missingTool(said.Message)
+		if !found {
+			return ev, buildErr
+		}
+		log(s.NodeName(id) + " lacks " + tool.name)
+		without := b.lacking(ctx, queue, tool.programs)
+		queue = slices.DeleteFunc(queue, func(id string) bool { return slices.Contains(without, id) })
+		for _, id := range append([]string{id}, without...) {
+			lacks = append(lacks, lack{s.NodeName(id), tool})
+		}
+		failed = cmp.Or(failed, said)
+	}
+	if failed != nil {
+		err = refusal(failed, lacks)
+	}
+	return api.BuildEvent{}, err
+}
+
+func (b *Builder) on(ctx context.Context, node string, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
+	if node == b.cfg.Node {
+		return b.here(ctx, req, log)
+	}
+	log("building on " + b.cfg.Replica.State().NodeName(node))
+	req.Here = true
+	return b.at(ctx, node, req, log)
+}
+
+// nodesFor returns the nodes that can take a build for a platform, or why there are none. own is the platform of self.
+func nodesFor(s *state.State, self, own, platform string) (able []string, err error) {
+	if own == platform {
+		if able = []string{self}; s.Nodes.At(self).Role() == state.RoleWorker { // it gives no work to others
+			return able, nil
+		}
+	}
+	var down []string
 	others := map[string]bool{}
 	for id, n := range s.Nodes.All() {
 		switch system := systemOf(n); {
 		case n.Left || n.Removed:
-		case system != req.For:
+		case system != platform:
 			others[system] = true
 		case n.Down || n.Sick != "":
 			down = append(down, n.Name)
-		default:
+		case id != self:
 			able = append(able, id)
 		}
 	}
-	slices.SortStableFunc(able, func(x, y string) int { // a manager may have everything already
-		return map[bool]int{true: -1}[s.Nodes.At(x).Server] - map[bool]int{true: -1}[s.Nodes.At(y).Server]
-	})
-	last := &api.Error{Code: api.CodeBuildFailed, Message: fmt.Sprintf("build: it is for %s, and no node has that system: there are %s", req.For, strings.Join(slices.Sorted(maps.Keys(others)), " and ")),
-		Hint: fmt.Sprintf("Have a machine with %s join, or build the package before and give that directory.", req.For)}
-	if len(down) > 0 {
-		last.Message = fmt.Sprintf("build: it is for %s, and the nodes with that system are down or sick: %s", req.For, strings.Join(down, ", "))
-		last.Hint = "See isonomia members."
+	switch {
+	case len(able) > 0:
+		return able, nil
+	case len(down) > 0:
+		return nil, &api.Error{Code: api.CodeBuildFailed, Hint: "See isonomia members.",
+			Message: fmt.Sprintf("build: it is for %s, and the nodes with that system are down or sick: %s", platform, strings.Join(down, ", "))}
 	}
-	for _, id := range able {
-		log("building on " + s.NodeName(id) + ", which has " + req.For)
-		ev, err := b.at(ctx, id, req, log)
-		var said *api.Error
-		if err == nil || ctx.Err() != nil || errors.As(err, &said) && said.Code == api.CodeBuildFailed {
-			return ev, err
+	return nil, &api.Error{Code: api.CodeBuildFailed, Message: fmt.Sprintf("build: it is for %s, and no node has that system: there are %s", platform, strings.Join(slices.Sorted(maps.Keys(others)), " and ")),
+		Hint: fmt.Sprintf("Have a machine with %s join, or build the package before and give that directory.", platform)}
+}
+
+// rank returns the nodes to try, in order. Managers come first, for only their builds are recorded; of them, those that can
+// run the service. Workers are less trusted, so they build nothing that one of these managers could run.
+func rank(s *state.State, self string, nodes, pinned, lacking []string) []string {
+	var managers, workers struct{ fit, unfit []string }
+	for _, id := range nodes {
+		group := &managers
+		if s.Nodes.At(id).Role() == state.RoleWorker && id != self {
+			group = &workers
 		}
-		last = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("build: %s, which has %s, could not do it: %v", s.NodeName(id), req.For, err), Hint: "See isonomia members."}
+		if slices.Contains(lacking, id) || len(pinned) > 0 && !slices.Contains(pinned, s.NodeName(id)) {
+			group.unfit = append(group.unfit, id)
+		} else {
+			group.fit = append(group.fit, id)
+		}
 	}
-	return api.BuildEvent{}, last
+	switch {
+	case len(managers.fit) > 0:
+		return slices.Concat(managers.fit, managers.unfit)
+	case len(managers.unfit) > 0:
+		return slices.Concat(managers.unfit, workers.fit)
+	}
+	return slices.Concat(workers.fit, workers.unfit)
 }
 
 // at runs a build on the given node.

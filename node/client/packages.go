@@ -231,7 +231,10 @@ func packageError(svc *config.Service, err error) error {
 func (s *shipment) build(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
 	defer s.begin("building " + svc.Name).end()
 	req := api.BuildRequest{System: s.system, Service: svc.Name, Source: from, Command: svc.Build.Command, Env: svc.Build.Env,
-		Timeout: svc.Build.Timeout, Rebuild: s.rebuild, Network: svc.Build.Network, For: pkg.System}
+		Timeout: svc.Build.Timeout, Rebuild: s.rebuild, Network: svc.Build.Network, For: pkg.System, Pinned: s.model.Config.Distribution.Pin[svc.Name]}
+	for _, required := range svc.Requires {
+		req.Requires = append(req.Requires, required.String())
+	}
 	for _, name := range svc.Build.Uses {
 		if req.Uses == nil {
 			req.Uses = map[string]string{}

@@ -110,7 +110,7 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 	}
 	m, diags := run()
 	if diags.HasErrors() {
-		return change{}, invalid(diags, d.Source)
+		return change{}, composeError{invalid(withInstallHints(s, parsed, diags), d.Source)}
 	}
 	if err := checkLoads(s, m.Instances, m.Returns); err != nil && d.Kind == state.KindDeploy {
 		return change{}, err
@@ -262,6 +262,7 @@ type deploys struct {
 
 	hasFiles   func(state.InstanceSpec) bool // see Agent.HasFiles
 	takenPorts func(context.Context, *state.State, plan.Plan) (warnings []string)
+	probeNodes func(context.Context, *state.State)
 
 	dir     string // the data directory
 	id      *mesh.Identity

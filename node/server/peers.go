@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/build"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
@@ -64,6 +65,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Promise.Serve(n.handlePromise),
 		replication.Call.Serve(withCaller(n.cfg.Agent.Replication.Answer)),
 		callWithFiles.Serve(n.deploys.withFiles),
+		build.CallLacks.Serve(build.Lacks),
+		callLookAgain.Serve(n.lookAgain),
 		callPaths.Serve(answerPaths),
 		callOrphans.Serve(n.deploys.answerOrphans),
 		callRemarks.Serve(n.handleRemarks),

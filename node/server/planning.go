@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -37,6 +38,13 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	u, err := planChange(s, req, schemas)
+	if errors.As(err, new(composeError)) { // somebody may just have installed what was missing
+		n.probeNodes(ctx, s)
+		if newer, readErr := n.readForPlan(ctx); readErr == nil && !sameAttributes(s, newer) {
+			s = withNewSecrets(newer, systemOf(req.System), req.NewSecrets)
+			u, err = planChange(s, req, schemas)
+		}
+	}
 	if err == nil && req.Kind == state.KindRollback {
 		err = n.checkEvicted(ctx, s, &u)
 	}

@@ -78,6 +78,8 @@ type Config struct {
 	Known     func() *state.State         // optional: see journal.File.Recall
 	GoneSince func(node string) time.Time // optional: returns since when a node has been down or away
 
+	LookAgain func(context.Context) error // optional: returns when this node has examined its machine anew, and announced any change
+
 	AllowRoot bool // optional: the command of a receiver may run as root
 
 	// Deprecated: Busy is never called.
@@ -136,6 +138,7 @@ func New(cfg Config) *Server {
 	n.backups = n.newBackups()
 	n.certificates, n.steering = n.newCertificates(), n.newSteering()
 	n.visitors, n.deploys.takenPorts = n.newVisitors(), n.takenPorts
+	n.deploys.probeNodes = n.probeNodes
 	return n
 }
 
