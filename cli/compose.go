@@ -147,16 +147,8 @@ func (op *operation) chooseTranslation(ctx context.Context) error {
 	return nil
 }
 
-// uploadCompose builds and sends the images. Then it translates again, since only they say which services have data.
+// uploadCompose sends the images. Then it translates again, since only they say which services have data.
 func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
-	dir, err := os.MkdirTemp("", "isonomia-images-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	if err := op.buildImages(ctx, m.Config, dir); err != nil {
-		return err
-	}
 	images := map[string]image.Config{}
 	m.Inspect = func(service string, c image.Config) { images[service] = c }
 	if err := op.upload(ctx, m); err != nil {
@@ -166,44 +158,6 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	return err
-}
-
-// buildImages saves the images that this machine builds in dir, and points the model's packages there.
-func (op *operation) buildImages(ctx context.Context, m *config.Model, dir string) error {
-	if len(op.compose.model.Builds) == 0 {
-		return nil
-	}
-	members, err := op.client.Members(ctx)
-	if err != nil {
-		return err
-	}
-	builder, missing := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
-	for _, svc := range m.Services {
-		if !svc.HasImage() || op.compose.model.Builds[svc.Packages[0].Location] == nil {
-			continue
-		}
-		pkg := &svc.Packages[0]
-		build, opts := op.compose.model.Builds[pkg.Location], compose.BuildOptions{NoCache: op.rebuild, Output: op.err}
-		failed := func(err error, hint string) error {
-			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeBuildFailed, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: %v", svc.Name, err), Hint: hint}))
-		}
-		if missing != nil {
-			return failed(missing, "install one (apt install buildah), or name it in "+compose.BuilderVariable)
-		}
-		if opts.Platform, err = source.ImageSystem(svc, *pkg, members.Members); err != nil {
-			return withHint(err, "give the service a platform, such as linux/amd64")
-		}
-		opts.Archive = filepath.Join(dir, filepath.Base(opts.Platform)+"-"+pkg.Location)
-		pkg.Location = opts.Archive
-		if _, err := os.Stat(opts.Archive); err == nil { // another service has the same image
-			continue
-		}
-		op.sayf("Making the image of %s with %s.", svc.Name, filepath.Base(string(builder)))
-		if err := builder.Make(ctx, build, opts); err != nil {
-			return failed(err, "its output is above")
-		}
-	}
-	return nil
 }
 
 func newConfigConvertCommand(c *console) *cobra.Command {

@@ -52,6 +52,11 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
 		op.req.System, op.console.system = system, system
 	}
+	removeImages, err := op.buildImages(ctx, m)
+	defer removeImages()
+	if err != nil {
+		return err
+	}
 	if op.compose.model != nil {
 		err = op.uploadCompose(ctx, m)
 	} else {

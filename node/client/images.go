@@ -94,10 +94,14 @@ func (s *imageShipment) suits(k pack.Known) bool {
 }
 
 func (s *imageShipment) fromFile(ctx context.Context) (pack.Known, error) {
-	if err := source.CheckPackage(s.model.Dir, s.svc, s.pkg); err != nil {
+	dir := s.model.Dir
+	if filepath.IsAbs(s.pkg.Location) { // the caller has built it; a model cannot name such a path
+		dir = ""
+	}
+	if err := source.CheckPackage(dir, s.svc, s.pkg); err != nil {
 		return pack.Known{}, err
 	}
-	path := filepath.Join(s.model.Dir, filepath.FromSlash(s.pkg.Location))
+	path := filepath.Join(dir, filepath.FromSlash(s.pkg.Location))
 	o, err := pack.OpenImage(path, s.platform)
 	if err != nil {
 		return pack.Known{}, imageError(s.svc, s.pkg, err)

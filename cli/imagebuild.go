@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
+	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+// imageBuild is an image of a model that this machine builds.
+type imageBuild struct {
+	svc   *config.Service
+	pkg   *config.Package
+	build *compose.Build
+}
+
+// imageBuilds returns the builds of a Compose project, or those of the Dockerfiles that a model names as images.
+func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
+	for _, svc := range m.Config.Services {
+		for i, pkg := range svc.Packages {
+			var build *compose.Build
+			switch {
+			case !pkg.Image || pkg.Remote():
+			case op.compose.model != nil:
+				build = op.compose.model.Builds[pkg.Location]
+			default:
+				build = compose.DockerfileBuild(filepath.Join(m.Dir, pkg.Location), scaffold.Name("isonomia-"+op.req.System)+"-"+svc.Name)
+			}
+			if build != nil {
+				all = append(all, imageBuild{svc, &svc.Packages[i], build})
+			}
+		}
+	}
+	return all
+}
+
+// buildImages saves the images that this machine builds, and points the model's packages to them. Call remove also after an error.
+func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove func(), err error) {
+	all := op.imageBuilds(m)
+	if len(all) == 0 {
+		return func() {}, nil
+	}
+	dir, err := os.MkdirTemp("", "isonomia-images-")
+	if err != nil {
+		return func() {}, err
+	}
+	return func() { os.RemoveAll(dir) }, op.saveImages(ctx, all, dir)
+}
+
+func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir string) error {
+	members, err := op.client.Members(ctx)
+	if err != nil {
+		return err
+	}
+	builder, err := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
+	if err != nil {
+		return cmp.Or(ctx.Err(), all[0].failed(err, "install one (apt install buildah), or name it in "+compose.BuilderVariable))
+	}
+	saved := map[[2]string]string{} // archives by platform and location: services may share an image
+	for _, b := range all {
+		platform, err := source.ImageSystem(b.svc, *b.pkg, members.Members)
+		if err != nil && op.compose.model != nil {
+			err = withHint(err, "give the service a platform, such as linux/amd64")
+		}
+		if err != nil {
+			return err
+		}
+		key := [2]string{platform, b.pkg.Location}
+		if saved[key] == "" {
+			saved[key] = filepath.Join(dir, filepath.Base(platform)+"-"+b.svc.Name+".image.tar")
+			op.sayf("Making the image of %s with %s.", b.svc.Name, filepath.Base(string(builder)))
+			if err := builder.Make(ctx, b.build, compose.BuildOptions{Platform: platform, Archive: saved[key], NoCache: op.rebuild, Output: op.err}); err != nil {
+				return cmp.Or(ctx.Err(), b.failed(err, "its output is above"))
+			}
+		}
+		b.pkg.Location = saved[key]
+	}
+	return nil
+}
+
+func (b imageBuild) failed(err error, hint string) error {
+	return &api.Error{Code: api.CodeBuildFailed, Where: config.Line(b.pkg.Range), Message: fmt.Sprintf("image of service %q: %v", b.svc.Name, err), Hint: hint}
+}
