@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -26,22 +27,59 @@ type initResult struct {
 	Next    []string `json:"next"` // commands
 }
 
+type initFlags struct {
+	scaffold.Options
+	database  string
+	noCompose bool
+}
+
+func (f *initFlags) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.Host, "host", "", "publish the service with HTTPS under this `HOST`")
+	flags.StringVar(&f.database, "database", "", "add a database of this `KIND`, and the project's migration: postgresql")
+	flags.IntVar(&f.Replicas, "replicas", 1, "`NUMBER` of the database's replicas, each on another node")
+	flags.StringVar(&f.Health, "health", "", "`PATH` that a healthy program answers (default: a route in its source)")
+	flags.BoolVar(&f.Dockerfile, "dockerfile", false, "run the image of the Dockerfile, whatever else the project has")
+	flags.BoolVar(&f.noCompose, "no-compose", false, "write a model that takes the place of the Compose file")
+	_ = cmd.RegisterFlagCompletionFunc("database", cobra.FixedCompletions([]string{"postgresql"}, cobra.ShellCompDirectiveNoFileComp))
+	for _, name := range []string{"host", "replicas", "health"} {
+		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
+	}
+}
+
+func (f *initFlags) complete(cmd *cobra.Command) error {
+	switch f.Database = f.database != ""; {
+	case f.Database && f.database != "postgresql" && f.database != "postgres":
+		return usagef("use postgresql; docs/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
+	case !f.Database && cmd.Flags().Changed("replicas"):
+		return usagef("add --database postgresql; for more instances of the program, see instances in the model", "--replicas are those of a database")
+	case !f.Database:
+		f.Replicas = 0
+	}
+	return nil
+}
+
 func newInitCommand(c *console) *cobra.Command {
-	return &cobra.Command{
+	var f initFlags
+	cmd := &cobra.Command{
 		Use:   "init [DIR]",
 		Short: "Write a first model for the project in a directory",
 		Long: "Write services.hcl for the project in DIR, by default the current directory. It recognises Go, Rust, Python, Node.js, a Procfile,\n" +
-			"a Dockerfile, a static site and a lone executable. For anything else it writes an example that runs.\n\n" +
+			"a Dockerfile, a static site and a lone executable. For anything else it writes an example that runs. A project with a Compose\n" +
+			"file needs no model, and gets none.\n\n" +
 			"It also writes .isonomiaignore, which keeps .git, .env and keys on this machine. It changes no existing file, and needs no cluster.",
-		Example:           "  isonomia init\n  isonomia init hello && isonomia dev hello",
+		Example:           "  isonomia init\n  isonomia init hello && isonomia dev hello\n  isonomia init --host shop.example.org --database postgresql",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.complete(cmd); err != nil {
+				return err
+			}
 			dir := "."
 			if len(args) > 0 {
 				dir = filepath.Clean(args[0])
 			}
-			r, err := c.initProject(dir)
+			r, err := c.initProject(dir, f)
 			if err != nil {
 				return err
 			}
@@ -52,9 +90,11 @@ func newInitCommand(c *console) *cobra.Command {
 			return err
 		},
 	}
+	f.register(cmd)
+	return cmd
 }
 
-func (c *console) initProject(dir string) (r initResult, err error) {
+func (c *console) initProject(dir string, f initFlags) (r initResult, err error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		return r, err
@@ -65,22 +105,45 @@ func (c *console) initProject(dir string) (r initResult, err error) {
 	if err := checkNoModel(dir); err != nil {
 		return r, err
 	}
-	r.Guess = scaffold.Detect(os.DirFS(dir), filepath.Base(abs))
+	if file := compose.FileIn(dir); file != "" && !f.noCompose {
+		return c.initCompose(dir, file, f.Options)
+	}
+	r.Guess = scaffold.Detect(os.DirFS(dir), filepath.Base(abs), f.Options)
+	if err := r.Check(); err != nil {
+		return r, usagef("correct the flags: see isonomia init --help", "nothing was written: %v", err)
+	}
 	if assumed := r.Listening(); assumed != "" {
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
-	if file := compose.FileIn(dir); file != "" {
-		r.Notes = append([]string{c.hinted("There is a Compose file, which needs no model: isonomia deploy ") + shellword.Quote(filepath.ToSlash(file)) +
-			". To deploy it by its directory, remove " + scaffold.ModelFile + "."}, r.Notes...)
+	if len(r.Packages) > 0 {
+		r.Notes = append(r.Notes, "If the nodes lack its programs: "+c.hinted(ospackage.Command(r.Packages, "NODE...")))
 	}
-	r.Next = c.stepsAfterInit(r.Guess, dir)
+	r.Next = c.stepsAfterInit(dir)
 	if pkg := r.PackageDir(); pkg != "" { // first, so that no failure leaves a model that would send keys
 		if err := r.protect(filepath.Join(dir, pkg)); err != nil {
 			return r, err
 		}
 	}
+	settings := filepath.Join(dir, scaffold.SettingsFile)
+	if _, err := os.Lstat(settings); errors.Is(err, fs.ErrNotExist) && r.Settings() != nil {
+		if err := r.write(settings, r.Settings()); err != nil {
+			return r, err
+		}
+	}
 	err = r.write(filepath.Join(dir, scaffold.ModelFile), r.Model())
 	return r, err
+}
+
+// initCompose writes nothing: deploy would take a model instead of the Compose file.
+func (c *console) initCompose(dir, file string, asked scaffold.Options) (initResult, error) {
+	const instead = "If that file is only for development, add --no-compose."
+	if asked != (scaffold.Options{}) {
+		return initResult{}, usagef("Write it there, as in x-isonomia: {ingress: HOST} on a service: see docs/COMPOSE.md. "+instead,
+			"%s describes this project, so there is no model to add that to", file)
+	}
+	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
+	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.hinted(ospackage.Command(g.Packages, "NODE..."))}
+	return initResult{Guess: g, Written: []string{}, Next: c.stepsAfterInit(dir)}, nil
 }
 
 func checkNoModel(dir string) error {
@@ -117,23 +180,23 @@ func (r *initResult) write(file string, text []byte) error {
 	return durable.WriteFile(file, text, 0o644)
 }
 
-func (c *console) stepsAfterInit(g scaffold.Guess, dir string) (steps []string) {
+func (c *console) stepsAfterInit(dir string) []string {
 	if strings.HasPrefix(dir, "-") {
 		dir = "./" + dir
 	}
 	word := shellword.Quote(filepath.ToSlash(dir))
-	if g.Kind == scaffold.Dockerfile {
-		steps = []string{"docker build -t " + g.Service + " " + word, "docker save -o " + word + "/" + scaffold.ImageFile + " " + g.Service}
-		word += " --var image=./" + scaffold.ImageFile
-	}
-	return append(steps, c.hinted("isonomia dev ")+word+"     # try it on this machine, if it runs Linux",
-		c.hinted("isonomia deploy ")+word+"  # or run it in your cluster")
+	return []string{c.hinted("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
+		c.hinted("isonomia deploy ") + word + "  # or run it in your cluster"}
 }
 
 func (r *initResult) text() string {
 	text := fmt.Sprintf("Found %s.\nWrote %s. The service is called %s.\n", r.Found, strings.Join(r.Written, " and "), r.Service)
+	next := "Read the model, and then"
+	if r.Kind == scaffold.Compose {
+		text, next = fmt.Sprintf("Found %s. It is deployed as it is, so nothing was written.\n", r.Found), "Next"
+	}
 	if len(r.Notes) > 0 {
 		text += "\n- " + strings.Join(r.Notes, "\n- ") + "\n"
 	}
-	return text + "\nRead the model, and then:\n  " + strings.Join(r.Next, "\n  ") + "\n"
+	return text + "\n" + next + ":\n  " + strings.Join(r.Next, "\n  ") + "\n"
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
@@ -51,5 +52,28 @@ func TestInitKeepsKeysOut(t *testing.T) {
 	wantContains(t, invoke(t, nil, []string{"init", dir}).err, ".env.local", "tls.key")
 	if entries, _ := os.ReadDir(dir); len(entries) != len(files) {
 		t.Errorf("it wrote something: %v", entries)
+	}
+}
+
+func TestInitLeavesAComposeFileInCharge(t *testing.T) {
+	t.Parallel()
+	dir := projectWith(t, map[string]string{"docker-compose.yml": "services: {wiki: {image: nginx}}", "server.js": ""})
+	invoke(t, nil, []string{"init", dir}).want(t, 0)
+	invoke(t, nil, []string{"init", dir, "--host", "a.example.org"}).want(t, 2)
+	if _, isCompose := new(composition).options(dir); !isCompose {
+		t.Error("deploy would not read the Compose file")
+	}
+	wantContains(t, invoke(t, nil, []string{"init", dir, "--no-compose"}).out, "services.hcl", "nothing of docker-compose.yml")
+}
+
+func TestInitWritesNothingForWrongFlags(t *testing.T) {
+	t.Parallel()
+	dir := projectWith(t, map[string]string{"server.js": ""})
+	for _, flags := range []string{"--host https://a.example.org", "--host shop", "--host ${x}.org", "--health up", "--dockerfile", "--replicas 2",
+		"--database oracle", "--database postgresql --replicas -1"} {
+		invoke(t, nil, append([]string{"init", dir}, strings.Fields(flags)...)).want(t, 2)
+		if entries, _ := os.ReadDir(dir); len(entries) != 1 {
+			t.Fatalf("%s wrote something: %v", flags, entries)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
@@ -30,7 +31,7 @@ func (p project) golang() *Guess {
 	}
 	return &Guess{Kind: Go, Found: "a Go program (" + sources[i] + ")", build: p.withAssets(build), bin: "bin", command: "bin/" + p.name,
 		network: strings.Contains(p.read("go.mod"), "require") && !p.has("vendor"), fixedPort: fixedPort(p.read(sources[i])),
-		Notes: []string{"The node that builds it needs Go."}}
+		health: healthPath(p.read(sources[i])), Packages: []string{ospackage.Of("go")}}
 }
 
 func (p project) rust() *Guess {
@@ -49,6 +50,7 @@ func (p project) rust() *Guess {
 	}
 	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.withAssets(build), network: true, bin: "bin", command: "bin/" + program,
 		fixedPort: fixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
+		health: healthPath(p.read("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
 		Notes: []string{"The node that builds it needs cargo in /usr/bin or /usr/local/bin."}}
 }
 
@@ -79,22 +81,41 @@ func (p project) python() *Guess {
 		install = append(install, app.server)
 	}
 	g := &Guess{Kind: Python, Found: "a Python program (" + cmp.Or(app.file, "its requirements") + ")", requires: "python3", command: app.command,
-		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}}
+		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: healthPath(p.read(app.file)), migrate: p.pythonMigration(app), Packages: []string{ospackage.Of("python3")}}
+	if app.framework == "fastapi" && strings.Contains(p.read(app.file), "FastAPI()") { // arguments can move that page
+		g.health = cmp.Or(g.health, "/openapi.json")
+	}
+	var finish []string
+	if app.framework == "django" {
+		var more []string
+		more, finish = p.django(g, app.file)
+		install = append(install, more...)
+	}
 	if app.server == "" {
 		g.fixedPort = fixedPort(p.read(app.file))
 	}
 	if install != nil {
-		g.build = []string{copySource, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}
-		g.network, g.bin = true, ".venv/bin"
+		g.build = append([]string{copySource, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}, finish...)
+		g.network, g.bin, g.Packages = true, ".venv/bin", []string{ospackage.Venv}
 		if g.command != "" {
 			g.command = g.bin + "/" + g.command
 		}
-		g.note("All nodes need the same version of Python, and the one that builds needs its module venv.")
-	}
-	if app.framework == "django" {
-		g.note("Django needs the nodes in ALLOWED_HOSTS. Add collectstatic to the build, and migrate as a job.")
+		g.note("All nodes need the same version of Python.")
 	}
 	return g
+}
+
+func (p project) pythonMigration(app pythonApp) string {
+	switch {
+	case !p.opts.Database:
+	case app.framework == "django":
+		return ".venv/bin/python3 manage.py migrate --noinput"
+	case p.has("alembic.ini"):
+		return "alembic upgrade head"
+	case app.framework == "flask" && p.has("migrations/alembic.ini"):
+		return "flask --app " + shellword.Quote(app.file) + " db upgrade"
+	}
+	return ""
 }
 
 // pythonApp is how a Python program starts. framework and server are names for pip.
@@ -129,7 +150,7 @@ func (p project) pythonApp() pythonApp {
 func (p project) node() *Guess {
 	var manifest struct {
 		Main                          string
-		Scripts                       struct{ Start, Build string }
+		Scripts                       struct{ Start, Build, Migrate string }
 		Dependencies, DevDependencies map[string]any
 	}
 	if json.Unmarshal([]byte(p.read("package.json")), &manifest) != nil && !p.has("server.js") {
@@ -143,12 +164,24 @@ func (p project) node() *Guess {
 	if g.command == "" && len(mains) > 0 {
 		g.command = "node " + shellword.Quote(mains[0])
 	}
-	g.fixedPort = fixedPort(g.command + "\n" + p.read(path.Clean(capture(`\bnode (\S+)`, g.command))))
+	source := p.read(path.Clean(capture(`\bnode (\S+)`, g.command)))
+	g.fixedPort, g.Packages = fixedPort(g.command+"\n"+source), []string{ospackage.Of("node")}
+	if strings.Contains(source, "require('../app')") { // as Express's generator has it
+		source = p.read("app.js")
+	}
+	if g.health = healthPath(source); len(p.find("app/page.*", "src/app/page.*", "pages/index.*", "src/pages/index.*")) > 0 {
+		g.health = cmp.Or(g.health, "/")
+	}
+	if p.opts.Database {
+		if g.migrate = manifest.Scripts.Migrate; p.has("prisma/migrations") { // its projects' scripts are often for development
+			g.migrate = "prisma migrate deploy"
+		}
+	}
 	if len(manifest.Dependencies)+len(manifest.DevDependencies) == 0 && manifest.Scripts.Build == "" {
 		return g
 	}
 	g.build, g.network, g.bin = []string{"npm install"}, true, "node_modules/.bin"
-	g.note("The node that builds it needs npm.")
+	g.Packages = append(g.Packages, ospackage.Of("npm"))
 	if p.has("package-lock.json") {
 		g.build = []string{"npm ci"}
 	} else if locks := p.find("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
@@ -35,6 +36,8 @@ func (p project) procfile() *Guess {
 	return &Guess{Kind: Procfile, Found: "a program", Notes: []string{"Nothing is built or installed: the nodes need what the command uses."}}
 }
 
+const maxWorkers = 20
+
 func (g *Guess) useProcfile(all []process) {
 	if len(all) == 0 {
 		return
@@ -45,22 +48,34 @@ func (g *Guess) useProcfile(all []process) {
 		g.command = strings.ReplaceAll(g.command, "target/release/", "bin/")
 	}
 	for _, other := range all[1:] {
-		g.note("The Procfile's line " + other.name + " is left out. Add a service or a job for it.")
+		if g.Kind == Rust {
+			other.command = strings.ReplaceAll(other.command, "target/release/", "bin/")
+		}
+		switch {
+		case other.name == "release":
+			g.migrate = other.command
+		case slices.Contains([]string{"console", "shell", "rake", "test"}, other.name) || len(g.workers) == maxWorkers: // people start those by hand
+			g.note("The Procfile's line " + other.name + " is left out. Add a service or a job for it.")
+		default:
+			g.workers = append(g.workers, other)
+		}
 	}
 }
 
 func (p project) dockerfile() *Guess {
-	if !p.isFile("Dockerfile") {
+	files := p.find("Dockerfile", "dockerfile", "Containerfile")
+	if len(files) == 0 {
 		return nil
 	}
 	const usualPort = 8080
-	lastStage := capture(`(?ims).*^\s*FROM\s(.*)`, p.read("Dockerfile"))
+	lastStage := capture(`(?ims).*^\s*FROM\s(.*)`, p.read(files[0]))
 	exposed := portNumber(capture(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
-	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort)}
+	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort), dockerfile: files[0],
+		imageCheck: capture(`(?im)^\s*HEALTHCHECK\s+(--|CMD)`, lastStage) != ""}
 	if exposed == 0 {
 		g.note(fmt.Sprintf("The Dockerfile names no port, so %d is a guess.", usualPort))
 	}
-	g.note("Images need an agent that runs as root. Write .env, .git and " + ImageFile + " into .dockerignore.")
+	g.note("This computer builds the image, with Docker, Podman or Buildah. Write .env, .git and " + ModelFile + " into .dockerignore.")
 	return g
 }
 
@@ -75,6 +90,7 @@ func (p project) static() *Guess {
 
 func (g *Guess) asSite(found string) *Guess {
 	g.Kind, g.Found, g.requires, g.bin, g.command = Static, found, "python3", "", "python3 -m http.server --bind $HOST $PORT"
+	g.health, g.Packages = "/", append(g.Packages, ospackage.Of("python3"))
 	g.note("Python's simple server publishes every file of the package. For a public site use a server such as nginx.")
 	return g
 }

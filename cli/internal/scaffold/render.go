@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 const (
@@ -24,14 +25,11 @@ service %[1]q {
 # instances = 2 # each on another node
 }
 `
-	publicPort = "expose = \"public\"\n"
-	sharedPort = publicPort + "assign = \"shared\" # every node answers on one number; isonomia ports shows it\n"
-
 	example = `type = "process"
 # package = "./app" # a directory with your program
 
 port "http" {
-` + sharedPort + `accept = "nowait" # a process for each connection; remove this for a server
+%saccept = "nowait" # a process for each connection; remove this for a server
 }
 run {
 # A server gets its port as in ["bin/server", "--port", self.port.http].
@@ -39,16 +37,36 @@ command = ["sh", "-c", "sed -n '/^.$/q'; printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHell
 }
 `
 	imageVariable = `
-# Isonomia builds no images. Name yours in a registry, or a file from docker save: "./` + ImageFile + `".
+# Each deploy builds it on this computer. It may also be a name in a registry, or a file from docker save.
 variable "image" {
-default = "registry.example.org/%s"
+default = "./%s"
 }
 `
 	image = `type = "image"
 image = var.image
+%s# isolation = "container" # if it must start as root, as under Docker; the nodes then need runc
 
 port "http" {
-` + sharedPort + `to = %d # where the program in the image listens
+%sto = %d # where the program in the image listens
+}
+run {
+env = %s
+}
+`
+	ingress = `
+# Every node answers for this host, with HTTPS.
+ingress %s {
+service = %q
+}
+`
+	database = `
+service %q {
+type = "postgresql-database"
+}
+
+service %q {
+type = "postgresql"
+replicas = %d # on other nodes; one takes over if the server's node fails
 }
 `
 )
@@ -58,20 +76,126 @@ var fromModel = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host
 
 // Model returns the text of ModelFile.
 func (g Guess) Model() []byte {
-	var body, variables string
+	var body, rest string
 	switch g.Kind {
 	case Example:
-		body = example
+		body = fmt.Sprintf(example, g.sharedPort())
 	case Dockerfile:
-		body, variables = fmt.Sprintf(image, g.fixedPort), fmt.Sprintf(imageVariable, g.Service)
+		body = fmt.Sprintf(image, g.dependsOn(), g.sharedPort(), g.fixedPort, g.env(fmt.Sprint("PORT = ", g.fixedPort)))
+		rest = fmt.Sprintf(imageVariable, g.dockerfile)
 	default:
-		body = fmt.Sprintf("type = \"process\"\npackage = %q # without what .isonomiaignore names\n", relative(g.PackageDir()))
-		if g.requires != "" {
-			body += fmt.Sprintf("requires = [%q] # only nodes that have it run the service\n", g.requires)
-		}
-		body += "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
+		body = g.program(types.Process, "")
 	}
-	return config.Format([]byte(fmt.Sprintf(frame, g.Service, body) + variables))
+	if g.opts.Host != "" {
+		rest += fmt.Sprintf(ingress, literal(g.opts.Host), g.Service)
+	}
+	return config.Format([]byte(fmt.Sprintf(frame, g.Service, body+g.healthBlock()) + rest + g.companions()))
+}
+
+// program returns the body of a service that runs the command. more are further attributes.
+func (g Guess) program(typ, more string) string {
+	body := fmt.Sprintf("type = %q\npackage = %q # without what .isonomiaignore names\n", typ, relative(g.PackageDir()))
+	if g.requires != "" {
+		body += fmt.Sprintf("requires = [%q] # only nodes that have it run the service\n", g.requires)
+	}
+	return body + g.dependsOn() + more + "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
+}
+
+// names has those of a model's services.
+type names map[string]bool
+
+// take returns a name that no other service has.
+func (taken names) take(wanted string) string {
+	name := Name(wanted)
+	for i := 2; taken[name]; i++ {
+		name = fmt.Sprintf("%.50s%d", Name(wanted), i)
+	}
+	taken[name] = true
+	return name
+}
+
+func (g Guess) databaseName() string { return names{g.Service: true}.take("db") }
+
+// companions returns the services beside the main one: workers, the migration and the database.
+func (g Guess) companions() (text string) {
+	taken, users := names{g.Service: true, g.databaseName(): true}, []string{literal(g.Service)}
+	add := func(comment, name, typ, command, more string) {
+		other := g
+		other.command, other.noPort = command, true
+		text += fmt.Sprintf("\n# %s\nservice %q {\n%s}\n", comment, name, other.program(typ, more))
+	}
+	for _, worker := range g.workers {
+		name := taken.take(worker.name)
+		add("A line of the Procfile.", name, types.Process, worker.command, "")
+		users = append(users, literal(name))
+	}
+	if g.migrate != "" {
+		add("It runs before each new version. If it fails, the old version stays.", taken.take("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
+	}
+	if g.opts.Database {
+		text += fmt.Sprintf(database, g.databaseName(), taken.take("postgres"), g.opts.Replicas)
+	}
+	return text
+}
+
+func (g Guess) dependsOn() string {
+	if !g.opts.Database {
+		return ""
+	}
+	return fmt.Sprintf("depends_on = [%q]\n", g.databaseName())
+}
+
+func (g Guess) exposure() string {
+	if g.opts.Host != "" {
+		return "expose = \"cluster\" # visitors come through the ingress\n"
+	}
+	return "expose = \"public\"\n"
+}
+
+func (g Guess) sharedPort() string {
+	if g.opts.Host != "" {
+		return g.exposure()
+	}
+	return g.exposure() + "assign = \"shared\" # every node answers on one number; isonomia ports shows it\n"
+}
+
+func (g Guess) lacksCheck() bool {
+	return g.health == "" && !g.noPort && !g.imageCheck && g.Kind != Example
+}
+
+// healthBlock writes no check of the port alone: that is the default, and a block would end the comparison of published versions.
+func (g Guess) healthBlock() string {
+	const why = "# A new version gets visitors only once this path answers, with a status below 400.\n"
+	switch {
+	case g.lacksCheck():
+		return why + "# health { http = \"/\" }\n"
+	case g.health == "" || g.noPort:
+		return ""
+	case g.opts.Host != "":
+		return why + "health {\nhttp = " + literal(g.health) + "\nhost = " + literal(strings.Replace(g.opts.Host, "*", "www", 1)) + "\n}\n"
+	}
+	return why + "health {\nhttp = " + literal(g.health) + "\n}\n"
+}
+
+// env returns the given variables, and those that all services of the project get, as an object; "" if there are none.
+func (g Guess) env(all ...string) string {
+	if setting := map[Kind]string{Node: `NODE_ENV = "production"`, Python: `PYTHONUNBUFFERED = "1"`}[g.Kind]; setting != "" {
+		all = append(all, setting)
+	}
+	if g.settings != "" {
+		all = append(all, "DJANGO_SETTINGS_MODULE = "+literal(settingsModule), "ALLOWED_HOSTS = "+literal(cmp.Or(strings.TrimPrefix(g.opts.Host, "*"), "*")))
+	}
+	if g.opts.Database {
+		all = append(all, "DATABASE_URL = dep."+g.databaseName()+".url")
+	}
+	const onOneLine = 3
+	switch {
+	case len(all) == 0:
+		return ""
+	case len(all) > onOneLine:
+		return "{\n" + strings.Join(all, "\n") + "\n}"
+	}
+	return "{ " + strings.Join(all, ", ") + " }"
 }
 
 // Listening says what the model assumes of the program's port, or "" if it assumes nothing.
@@ -103,12 +227,12 @@ func (g Guess) portBlock() string {
 		return ""
 	case g.fixedPort != 0:
 		return fmt.Sprintf("# Once the program reads $PORT, remove listen: then updates do not interrupt it.\n"+
-			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", publicPort, g.fixedPort)
+			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", g.exposure(), g.fixedPort)
 	case g.Listening() != "":
 		return "# For a program with a fixed port, write assign = NUMBER and listen = \"service\".\n" +
-			"# For one without a port, remove this block and PORT.\nport \"http\" {\n" + sharedPort + "}\n"
+			"# For one without a port, remove this block and PORT.\nport \"http\" {\n" + g.sharedPort() + "}\n"
 	}
-	return "port \"http\" {\n" + sharedPort + "}\n"
+	return "port \"http\" {\n" + g.sharedPort() + "}\n"
 }
 
 func (g Guess) runBlock() string {
@@ -122,12 +246,9 @@ func (g Guess) runBlock() string {
 			env = append(env, variable[1:]+" = "+fromModel[variable])
 		}
 	}
-	if setting := map[Kind]string{Node: `NODE_ENV = "production"`, Python: `PYTHONUNBUFFERED = "1"`}[g.Kind]; setting != "" {
-		env = append(env, setting)
-	}
 	text := "# The package is read-only. Data belong in $STATE_DIRECTORY.\nrun {\ncommand = " + command + "\n"
-	if env != nil {
-		text += "env = { " + strings.Join(env, ", ") + " }\n"
+	if object := g.env(env...); object != "" {
+		text += "env = " + object + "\n"
 	}
 	if g.build == nil {
 		text += "templates = false # *.tmpl files stay as they are\n"

@@ -3,6 +3,7 @@ package scaffold
 
 import (
 	"cmp"
+	"errors"
 	"io/fs"
 	"regexp"
 	"strconv"
@@ -10,7 +11,9 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -28,21 +31,30 @@ const (
 	Static     Kind = "static"
 	Executable Kind = "executable"
 	Example    Kind = "example"
+	Compose    Kind = "compose" // needs no model
 )
 
-// Files in the project's directory.
-const (
-	ModelFile = "services.hcl"
-	ImageFile = "image.tar" // the user builds it from the Dockerfile
-)
+// ModelFile is the model in the project's directory.
+const ModelFile = "services.hcl"
+
+// Options are what the user asks for.
+type Options struct {
+	Host       string // to publish the service under
+	Health     string // a path, instead of the guessed one
+	Database   bool   // PostgreSQL
+	Replicas   int    // of the database
+	Dockerfile bool   // use it, whatever else the project has
+}
 
 // Guess is what a project seems to be, and how it runs.
 type Guess struct {
-	Kind    Kind     `json:"kind"`
-	Service string   `json:"service"`
-	Found   string   `json:"found"`           // for people
-	Notes   []string `json:"notes,omitempty"` // what to check
+	Kind     Kind     `json:"kind"`
+	Service  string   `json:"service"`
+	Found    string   `json:"found"`              // for people
+	Notes    []string `json:"notes,omitempty"`    // what to check
+	Packages []string `json:"packages,omitempty"` // of Debian, which the nodes need
 
+	opts      Options
 	dir       string   // of the package; "" is the project's
 	requires  string   // a program on the node
 	build     []string // shell commands
@@ -52,31 +64,81 @@ type Guess struct {
 	fixedPort int      // 0: the program reads $PORT
 	noPort    bool
 	leaveOut  []string // what the build makes anew
+
+	dockerfile string
+	health     string    // a path that the program seems to answer
+	imageCheck bool      // the Dockerfile has a HEALTHCHECK
+	migrate    string    // for a shell; runs before each new version
+	workers    []process // further lines of the Procfile
+	settings   string    // Django's module
 }
 
 // Detect examines the project in files, whose directory has that name.
-func Detect(files fs.FS, dirName string) Guess {
-	p := project{files: files, name: Name(dirName)}
+func Detect(files fs.FS, dirName string, opts Options) Guess {
+	p := project{files: files, name: Name(dirName), opts: opts}
 	p.processes = parseProcfile(p.read("Procfile"))
+	g := p.guess()
+	g.Service, g.opts, g.health = p.name, opts, cmp.Or(opts.Health, g.health)
+	if g.Kind != Dockerfile && p.dockerfile() != nil {
+		g.note("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this with --dockerfile.")
+	}
+	for _, file := range p.find("*compose*.yaml", "*compose*.yml") {
+		g.note("The model has nothing of " + file + ". To run that instead, give the file to isonomia deploy.")
+	}
+	if p.has(".env") && g.PackageDir() != "" {
+		g.note(".env stays here. Put its settings into env, and its passwords into secrets: isonomia secret --help")
+	}
+	if g.lacksCheck() {
+		g.note("No path was found that must answer, so an open port counts as healthy. Name one in the model's health block.")
+	}
+	if opts.Host != "" {
+		g.note("Point the DNS records of " + opts.Host + " at the nodes, and open ports 80 and 443 there.")
+	}
+	if opts.Database {
+		g.Packages = append(g.Packages, ospackage.PostgreSQL)
+		g.note("The program gets its database in $DATABASE_URL.")
+	}
+	if opts.Database && g.migrate == "" {
+		g.note("No migration was found. To add one, see docs/MIGRATIONS.md.")
+	}
+	return *g
+}
+
+func (p project) guess() *Guess {
+	if g := p.dockerfile(); g != nil && p.opts.Dockerfile {
+		return g
+	}
 	// Projects in other languages often have a package.json for their assets, and many have an index.html.
 	for _, detect := range []func() *Guess{p.golang, p.rust, p.python, p.node, p.procfile, p.dockerfile, p.static, p.executable} {
 		g := detect()
 		if g == nil {
 			continue
 		}
-		if g.useProcfile(p.processes); g.command == "" && g.Kind != Dockerfile {
-			continue
+		if g.useProcfile(p.processes); g.command != "" || g.Kind == Dockerfile {
+			return g
 		}
-		if g.Kind != Dockerfile && p.has("Dockerfile") {
-			g.note("The Dockerfile is not used. To run its image instead, see docs/IMAGES.md.")
-		}
-		if p.has(".env") {
-			g.note(".env stays here. Put its settings into env, and its passwords into secrets: isonomia secret --help")
-		}
-		g.Service = p.name
-		return *g
 	}
-	return Guess{Kind: Example, Service: p.name, Found: "no program to start, so the model is an example that greets over HTTP"}
+	return &Guess{Kind: Example, Found: "no program to start, so the model is an example that greets over HTTP"}
+}
+
+// Check returns an error if the options do not suit the project.
+func (g Guess) Check() error {
+	switch {
+	case g.opts.Dockerfile && g.Kind != Dockerfile:
+		return errors.New("the project has no Dockerfile")
+	case g.noPort && g.opts.Host+g.opts.Health != "":
+		return errors.New("the Procfile has no line web, so nothing answers requests")
+	case g.Kind == Example && (g.opts.Database || g.opts.Health != ""):
+		return errors.New("no program was found to give a database or a health check")
+	case g.Kind == Static && g.opts.Database:
+		return errors.New("a static site cannot use a database")
+	case g.opts == Options{}:
+		return nil
+	}
+	if _, diags := config.Parse(state.Source{Files: map[string][]byte{ModelFile: g.Model()}}, config.Known{Modules: config.Types()}); diags.HasErrors() {
+		return errors.New(diags[0].Summary)
+	}
+	return nil
 }
 
 func (g *Guess) note(text string) { g.Notes = append(g.Notes, text) }
@@ -96,6 +158,7 @@ const (
 type project struct {
 	files     fs.FS
 	name      string
+	opts      Options
 	processes []process
 }
 
@@ -159,4 +222,19 @@ func fixedPort(source string) int {
 		return 0
 	}
 	return portNumber(capture(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
+}
+
+// healthRoute matches the usual names of a route for health checks.
+const healthRoute = `(?:api/)?(?:healthz?|healthcheck|livez|up|ping)/?`
+
+// healthPath returns a path for which a program's main source has a route, or "". A blind guess would fail the first deploy of an API.
+func healthPath(source string) string {
+	const route = `(?m)^[ \t]*(?:@\w+|app|fastify|http|mux|[re])?\.(?i:get|route|handle|handlefunc)\(\s*["'](?:GET )?`
+	if path := capture(route+`(/`+healthRoute+`)["']`, source); path != "" {
+		return path
+	}
+	if capture(`(?i)(auth|login|jwt|methods=\[["']POST["']\])`, source) != "" { // the front page may refuse a stranger's GET
+		return ""
+	}
+	return cmp.Or(capture(route+`(/)["']`, source), capture(`(?m)^app\.use\(['"](/)['"], indexRouter`, source))
 }

@@ -19,7 +19,7 @@ func tree(pairs ...string) fstest.MapFS {
 }
 
 func diagnose(g Guess) config.Diagnostics {
-	_, diags := config.Parse(state.Source{Files: map[string][]byte{ModelFile: g.Model()}}, config.Known{Modules: []string{"process"}})
+	_, diags := config.Parse(state.Source{Files: map[string][]byte{ModelFile: g.Model()}}, config.Known{Modules: config.Types()})
 	return diags
 }
 
@@ -53,9 +53,34 @@ func TestDetect(t *testing.T) {
 		{tree("my server", "\x7fELF", "README", "text"), Executable, "exec './my server'"},
 		{tree("a", "#!/bin/sh", "b", "#!/bin/sh"), Example, "Hello"},
 	} {
-		g := Detect(c.files, "My App")
+		g := Detect(c.files, "My App", Options{})
 		if diags := diagnose(g); g.Kind != c.kind || !strings.Contains(string(g.Model()), c.want) || len(diags) > 0 {
 			t.Errorf("want %s with %s, got %s:\n%s%+v", c.kind, c.want, g.Kind, g.Model(), diags)
+		}
+	}
+}
+
+func TestHealthAndMigration(t *testing.T) {
+	t.Parallel()
+	const wsgi = `os.environ.setdefault("DJANGO_SETTINGS_MODULE", "a.settings")`
+	const manage, flask = ".venv/bin/python3 manage.py migrate --noinput", "app = Flask(1)\n"
+	for _, c := range []struct {
+		files           fstest.MapFS
+		health, migrate string
+	}{
+		{tree("app.py", flask+"@app.get('/')\n@app.route('/healthz')", "alembic.ini", ""), "/healthz", "alembic upgrade head"},
+		{tree("app.py", flask+"@app.get('/')\n@login_required", "migrations/alembic.ini", ""), "", "flask --app app.py db upgrade"},
+		{tree("app.py", flask+"# @app.get('/')\n@app.get('/items')"), "", ""},
+		{tree("main.py", "app = FastAPI()"), "/openapi.json", ""},
+		{tree("go.mod", "", "main.go", "\nfunc main() {\n\thttp.HandleFunc(\"GET /\", f)"), "/", ""},
+		{tree("server.js", "app.get('/up', f)", "package.json", `{"scripts": {"migrate": "node m.js"}}`), "/up", "node m.js"},
+		{tree("manage.py", "", "a/wsgi.py", wsgi, "a/urls.py", "    path('', include('b')),\n    path('staff/', admin.site.urls)"), "/staff/login/", manage},
+		{tree("manage.py", "", "a/wsgi.py", wsgi, "a/urls.py", "    path('', views.home)", "Procfile", "web: a\nrelease: b"), "/", "b"},
+		{tree("Containerfile", "FROM a"), "", ""},
+	} {
+		g := Detect(c.files, "postgres", Options{Host: "*.example.org", Database: true, Replicas: 2})
+		if err := g.Check(); err != nil || g.health != c.health || g.migrate != c.migrate {
+			t.Errorf("want %q and %q, got %v:\n%s", c.health, c.migrate, err, g.Model())
 		}
 	}
 }
@@ -73,9 +98,10 @@ func TestName(t *testing.T) {
 func FuzzModelIsValid(f *testing.F) {
 	f.Add("2048", "Procfile", `web: echo "%{x}" $${y} \`)
 	f.Add("\xff", "package.json", `{"scripts": {"start": " "}}`)
+	f.Add("db", "Procfile", "web: a\ndb: b\nDB: c\npostgres: d $PORT\nmigrate: e\nrelease: f")
 	f.Add("-", "Dockerfile", "FROM a\nEXPOSE 99999")
 	f.Fuzz(func(t *testing.T, dir, file, text string) {
-		g := Detect(tree(strings.ReplaceAll(file, "/", "_"), text), dir)
+		g := Detect(tree(strings.ReplaceAll(file, "/", "_"), text), dir, Options{Database: len(dir)%2 == 0})
 		if diags := diagnose(g); diags.HasErrors() && !strings.ContainsRune(file+text, 0) { // no command can hold a zero
 			t.Errorf("%s%+v", g.Model(), diags)
 		}

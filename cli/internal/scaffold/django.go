@@ -1,0 +1,69 @@
+package scaffold
+
+import (
+	_ "embed"
+	"path"
+	"strings"
+)
+
+const settingsModule = "isonomia_settings"
+
+// SettingsFile lies beside the model of a Django project.
+const SettingsFile = settingsModule + ".py"
+
+//go:embed django_settings.py
+var djangoSettings string
+
+// Settings returns the text of SettingsFile, or nil if the project needs none. Django's own settings read nothing from the
+// environment, so they would refuse every visitor and ignore the database.
+func (g Guess) Settings() []byte {
+	if g.settings == "" {
+		return nil
+	}
+	return []byte(strings.Replace(djangoSettings, "PROJECT_SETTINGS", g.settings, 1))
+}
+
+// django completes the guess for a Django project. It returns more names for pip, and the last commands of the build.
+func (p project) django(g *Guess, wsgi string) (install, finish []string) {
+	g.settings = capture(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
+	if g.settings == "" {
+		g.note(wsgi + " names no default settings. Yours must have the hosts in ALLOWED_HOSTS.")
+		return nil, nil
+	}
+	g.health, g.leaveOut = djangoHealth(p.read(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
+	g.note(SettingsFile + " extends your settings: no DEBUG, and so no welcome page; hosts and database from the model; static files.")
+	file := strings.ReplaceAll(g.settings, ".", "/")
+	var settings string
+	for _, name := range p.find(file+".py", file+"/*.py", path.Dir(file)+"/base.py") {
+		settings += p.read(name)
+	}
+	if strings.Contains(settings, "django-insecure-") {
+		g.note("SECRET_KEY is the one for development. Run isonomia secret set django-key, and add SECRET_KEY = secret.django-key to env.")
+	}
+	if !p.opts.Database && strings.Contains(settings, "backends.sqlite3") {
+		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this with --database postgresql.")
+	}
+	if strings.Contains(settings, "ManifestStaticFilesStorage") {
+		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + settingsModule}
+	}
+	install = []string{"whitenoise"}
+	if p.opts.Database && !strings.Contains(p.read("requirements.txt")+p.read("pyproject.toml"), "psycopg") {
+		install = append(install, "psycopg2-binary")
+	}
+	return install, finish
+}
+
+// djangoHealth returns a path that the project's root URLs answer, or "".
+func djangoHealth(urls string) string {
+	const entry = `(?m)^ {4}path\(["']` // deeper ones may be inside an include
+	own, front, admin := capture(entry+`(`+healthRoute+`)["']`, urls), capture(entry+`["'],\s*(\w+)`, urls), capture(entry+`([\w/-]+/)["'],\s*admin\.site\.urls`, urls)
+	switch {
+	case own != "":
+		return "/" + own
+	case front != "" && front != "include":
+		return "/"
+	case admin != "":
+		return "/" + admin + "login/"
+	}
+	return ""
+}
