@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
 	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/locate"
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -24,18 +25,24 @@ import (
 func newNodeCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "node",
-		Short:   "Set up and upgrade machines over SSH",
+		Short:   "Set up, list, upgrade and uninstall machines",
 		Example: "  isonomia node add root@n1 root@n2 root@n3\n  isonomia node upgrade",
 		Args:    subcommandOnly,
 		RunE: func(*cobra.Command, []string) error {
-			return usagef("see isonomia node --help; isonomia members lists the nodes", "node needs add or upgrade")
+			return usagef("see isonomia node --help", "node needs one of add, list, upgrade and uninstall")
 		},
 	}
-	cmd.AddCommand(append(nodeHelpers(c), newNodeAddCommand(c), newNodeUpgradeCommand(c))...)
+	cmd.AddCommand(append(nodeHelpers(c), newNodeAddCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
 	return cmd
 }
 
-// sshFlags are common to node add and node upgrade.
+func newNodeListCommand(c *console) *cobra.Command {
+	cmd := newMembersCommand(c)
+	cmd.Use, cmd.Aliases, cmd.Example = "list", []string{"ls"}, "  isonomia node list"
+	return cmd
+}
+
+// sshFlags are common to the commands that reach machines by ssh.
 type sshFlags struct {
 	from      string
 	ssh       []string
@@ -89,9 +96,11 @@ func newNodeAddCommand(c *console) *cobra.Command {
 		Long: "Check all machines over ssh, then install the program and start its agent under systemd. USER is root, or may use sudo.\n" +
 			"A node is named after its host, unless you give a NAME.\n\n" +
 			"If you are logged in, the machines join that cluster. Otherwise the first one creates a cluster: you are logged in as\n" +
-			"its admin, and its recovery key moves to this computer. So it does with a new name for --context. After any failure, repeat the command.",
+			"its admin, and its recovery key moves to this computer. So it does with a new name for --context. After any failure, repeat the command.\n\n" +
+			"On a terminal, it offers to install a container runtime. --install adds other packages, also to nodes that you have: give their names.",
 		Example: "  isonomia node add root@10.0.0.1 root@10.0.0.2 root@10.0.0.3\n" +
-			"  isonomia node add --role worker --from dist edge=ann@10.0.0.4",
+			"  isonomia node add --role worker --from dist edge=ann@10.0.0.4\n" +
+			"  isonomia node add --install postgresql,python3-venv n1 n2",
 		Args: between(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if o.Role != "manager" && o.Role != state.RoleWorker {
@@ -99,6 +108,14 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			}
 			if o.Person = cmp.Or(o.Person, personName(c.getenv)); !state.ValidName(o.Person) {
 				return usagef(config.NameHint, "--as %q cannot be the name of a person", o.Person)
+			}
+			for _, name := range o.Packages {
+				if !ospackage.Valid(name) {
+					return usagef("for example --install postgresql,python3-venv", "--install %q is not the name of a package", name)
+				}
+			}
+			if c.canAsk && !c.json && !cmd.Flags().Changed("containers") {
+				o.Offer = func(nodes []string) (bool, error) { return c.offerRuntime(cmd.Context(), nodes) }
 			}
 			if o.Options, err = f.options(cmd.Context(), c, args); err != nil {
 				return err
@@ -116,10 +133,20 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which others reach that machine (repeatable; default: that of its default route)")
 	flags.Lookup("advertise").DefValue = "" // not "[]"
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "go on although the doctor's check `CODE` fails, such as peer_udp behind a NAT (repeatable)")
+	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the distribution, with apt-get or dnf (repeatable)")
+	flags.BoolVar(&o.Runtime, "containers", false, "install runc where there is no container runtime; =false: do not ask")
 	flags.StringVar(&o.Person, "as", "", "your `NAME` in a new cluster (default: your user name)")
 	flags.StringVar(&o.KeyFile, "recovery-key-file", "", "new `FILE` for the recovery key of a new cluster (default: beside the login)")
 	_ = cmd.MarkFlagFilename("recovery-key-file")
 	return cmd
+}
+
+func (c *console) offerRuntime(ctx context.Context, nodes []string) (accepted bool, err error) {
+	err = c.confirm(ctx, fmt.Sprintf("Compose files need a container runtime. Install the package %s on %s?", ospackage.Runtime, strings.Join(nodes, ", ")))
+	if api.CodeOf(err) == api.CodeAborted {
+		return false, ctx.Err()
+	}
+	return err == nil, err
 }
 
 func personName(getenv func(string) string) string {

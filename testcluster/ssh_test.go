@@ -23,7 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestNodeAdd_Long sets up a manager and a worker with the laptop's own program, through a lost connection, and upgrades them.
+// TestNodeAdd_Long sets up a manager and a worker with the laptop's own program, through a lost connection, then upgrades and uninstalls them.
 func TestNodeAdd_Long(t *testing.T) {
 	t.Parallel()
 	l := newSSHLab(t, 2)
@@ -50,6 +50,7 @@ func TestNodeAdd_Long(t *testing.T) {
 			t.Errorf("%s is a %s", n.Name, n.Role)
 		}
 	}
+	l.uninstalls()
 }
 
 // withPasswords runs a command on a terminal, and answers each question for a password.
@@ -98,6 +99,7 @@ func TestMachines(t *testing.T) {
 	soak.Only(t)
 	t.Run("refusals", func(t *testing.T) { newSSHLab(t, 3).refusals() })
 	t.Run("mixed", func(t *testing.T) { newSSHLab(t, 3).mixedInstallations() })
+	t.Run("packages", func(t *testing.T) { newSSHLab(t, 1).packages() })
 	t.Run("shop", func(t *testing.T) {
 		l := newSSHLab(t, 3)
 		first, second := l.dist("0.1.0-dev", "deb"), l.dist("0.2.0-dev", "deb")

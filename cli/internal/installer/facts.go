@@ -66,6 +66,7 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		Runs: agent.Runs, ByHand: agent.Runs && strconv.Itoa(agent.PID) != u["MainPID"],
 		StopsServices: i.cfg.StopServices || i.cfg.BackWithin == 0 || u["KillMode"] != "process",
 		Offered:       identify(ctx, i.Offered), Installed: identify(ctx, i.Installed), Running: identify(ctx, programOf(agent.PID))}
+	f.Maintains, f.PackageManager, f.LacksRuntime, f.KeepData = true, packageManager(), firstProgram("runc", "crun") == "", whyKeep(i.cfg.Dir)
 	if f.Offered.Version == "" {
 		return f, errors.New("the program to install does not tell its version")
 	}

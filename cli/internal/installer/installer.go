@@ -104,6 +104,10 @@ func (i *installer) answer(ctx context.Context, req provision.Request) (reply pr
 		reply.Silent = provision.Ping(ctx, req.Peers)
 	case provision.OpSetUp, provision.OpUpgrade:
 		reply.Facts, err = i.change(ctx, req)
+	case provision.OpPackages:
+		err = installPackages(ctx, req.Packages)
+	case provision.OpUninstall:
+		err = i.uninstall(ctx, req.Steps)
 	case provision.OpInvite:
 		reply.Secret, err = i.invite(ctx, req.Person)
 	case provision.OpReadKey:

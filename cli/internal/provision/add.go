@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -22,6 +23,11 @@ type AddOptions struct {
 	Ignore  []string // codes of checks that may fail
 	Person  string   // name for the login to a new cluster
 	KeyFile string   // for its recovery key; "": in Dir
+
+	Packages []string // of the distribution, for all machines
+	Runtime  bool     // install one for containers where there is none
+	// Offer asks whether these new nodes are to get that runtime. It may be nil.
+	Offer func(nodes []string) (bool, error)
 }
 
 const (
@@ -42,6 +48,9 @@ func Add(ctx context.Context, o AddOptions) (Report, error) {
 	a := &adding{run: run{Options: o.Options}, opts: o}
 	err := a.plan(ctx)
 	if err == nil {
+		err = a.choosePackages()
+	}
+	if err == nil {
 		err = a.check(ctx)
 	}
 	if err == nil {
@@ -55,21 +64,32 @@ func (a *adding) plan(ctx context.Context) (err error) {
 	if a.notes, err = readNotes(a.Dir); err != nil {
 		return err
 	}
+	closed := false
 	if a.Client != nil {
-		if err := a.askCluster(ctx); err != nil {
+		if err := a.askCluster(ctx); err != nil && a.Login != nil && slices.Contains(a.notes.Closed, a.Login.Person().Cluster) {
+			closed, a.cluster.id = true, a.Login.Person().Cluster
+		} else if err != nil {
 			e := Explain(err)
 			e.Message = fmt.Sprintf("cannot add nodes through %s: %s", a.Client.Socket(), e.Message)
 			e.Hint = strings.TrimSpace(e.Hint + " For a new cluster, give a new name with --context.")
 			return e
 		}
 	}
+	if len(a.opts.Packages) > 0 || a.opts.Runtime {
+		a.Targets = knownWays(a.Targets, a.cluster.members, a.notes.Nodes)
+	}
 	if err := a.inspect(ctx, true); err != nil {
 		return err
 	}
 	for _, m := range a.machines {
-		if m.survey.machine == a.notes.Founder && m.facts.Cluster != "" && a.founder == nil {
+		begunHere := m.survey.machine == a.notes.Founder && m.facts.Cluster != ""
+		wasLast := slices.Contains(a.notes.Closed, m.facts.Cluster) && !m.facts.Left
+		if (begunHere || wasLast) && a.founder == nil {
 			a.founder, a.cluster.id = m, cmp.Or(a.cluster.id, m.facts.Cluster)
 		}
+	}
+	if closed && a.founder == nil {
+		return Failf("for a new cluster, give a new name with --context", "the last node of your cluster was uninstalled, and none of these machines has its data")
 	}
 	if a.cluster.id == "" {
 		a.founder = a.machines[0]
@@ -81,16 +101,24 @@ func (a *adding) plan(ctx context.Context) (err error) {
 }
 
 func (a *adding) askCluster(ctx context.Context) error {
-	e, err := a.Client.Entrance(ctx)
+	c, err := clusterOf(ctx, a.Client)
+	if err == nil {
+		a.cluster = c
+	}
+	return err
+}
+
+// clusterOf refuses a person who is no admin.
+func clusterOf(ctx context.Context, client *api.Client) (cluster, error) {
+	e, err := client.Entrance(ctx)
 	if err != nil {
-		return err
+		return cluster{}, err
 	}
 	if e.Name != "" && e.Role != state.RoleAdmin {
-		return &api.Error{Code: api.CodeDenied, Message: "that needs an admin, and you are a " + e.Role}
+		return cluster{}, &api.Error{Code: api.CodeDenied, Message: "that needs an admin, and you are a " + e.Role}
 	}
-	members, err := a.Client.Members(ctx)
-	a.cluster = cluster{e.Cluster, members.Members}
-	return err
+	members, err := client.Members(ctx)
+	return cluster{e.Cluster, members.Members}, err
 }
 
 // managers returns the addresses through which a machine can join.
@@ -109,6 +137,9 @@ func (a *adding) check(ctx context.Context) error {
 	err := a.each(fresh, unchanged, func(m *machine) error {
 		a.sayf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
 		reply, err := m.call(Request{Op: OpDoctor, Peers: a.managers()})
+		if slices.Contains(m.packages, ospackage.Runtime) {
+			reply.Findings = slices.DeleteFunc(reply.Findings, isMissingRuntime)
+		}
 		if err = cmp.Or(err, a.judge(m, reply.Findings)); err == nil && !m.facts.Runs {
 			_, err = m.call(Request{Op: OpEcho})
 		}
@@ -163,9 +194,12 @@ func (a *adding) judge(m *machine, findings []doctor.Finding) error {
 func (a *adding) apply(ctx context.Context) error {
 	if a.DryRun {
 		for _, m := range a.machines {
-			a.sayf(m, "planned: %s", describe(m.steps))
+			a.sayf(m, "planned: %s", describe(m.allSteps()))
 		}
 		return nil
+	}
+	if err := a.each(a.machines, incomplete, a.installPackages); err != nil {
+		return err
 	}
 	if m := a.founder; m != nil {
 		if m.err = a.found(ctx, m); m.err != nil {
@@ -208,6 +242,9 @@ func (a *adding) learnManagers(ctx context.Context) {
 }
 
 func (a *adding) setUp(ctx context.Context, m *machine) (err error) {
+	if m.steps == nil && m.packages != nil {
+		return nil
+	}
 	if a.sayf(m, "%s", describe(m.steps)); m.steps == nil {
 		return nil
 	}

@@ -63,7 +63,7 @@ func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err erro
 }
 
 func mayBelong(f Facts, c cluster) error {
-	wipe := "to give up that node and its data: systemctl disable isonomia, reboot, and delete " + f.Dir
+	wipe := "to give up that node and its data in " + f.Dir + ": isonomia node uninstall --delete-data USER@HOST"
 	switch {
 	case f.Cluster != "" && f.Cluster != c.id:
 		return Failf("to extend that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
@@ -50,6 +51,7 @@ func (a *adding) found(ctx context.Context, m *machine) error {
 		return err
 	}
 	a.notes.Founder = ""
+	a.notes.Closed = slices.DeleteFunc(a.notes.Closed, func(id string) bool { return id == a.cluster.id })
 	return a.remember()
 }
 

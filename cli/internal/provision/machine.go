@@ -63,6 +63,7 @@ type machine struct {
 	survey   survey
 	facts    Facts
 	steps    []Step
+	packages []string // to install
 	done     bool
 	warnings []string
 	err      error

@@ -33,6 +33,8 @@ const (
 	OpInvite    Op = "invite"     // with Person
 	OpReadKey   Op = "read_key"   // the recovery key
 	OpRemoveKey Op = "remove_key" // the same
+	OpPackages  Op = "packages"   // with Packages
+	OpUninstall Op = "uninstall"  // with Steps
 )
 
 // Step is a change to a machine.
@@ -46,6 +48,17 @@ const (
 	StepJoin      Step = "join"
 	StepStart     Step = "start"
 	StepRestart   Step = "restart"
+)
+
+// StepPackages comes before all others, in a request of its own. It is not undone.
+const StepPackages Step = "packages"
+
+// The steps of an uninstallation, in their order. The cluster takes the first.
+const (
+	StepLeave      Step = "leave"
+	StepStop       Step = "stop"
+	StepUninstall  Step = "uninstall"
+	StepDeleteData Step = "delete_data"
 )
 
 // Format is the form in which the program reaches a machine.
@@ -66,6 +79,7 @@ type Request struct {
 	Peers    []string `json:"peers,omitempty"` // HOST:PORT
 	Token    string   `json:"token,omitempty"`
 	Person   string   `json:"person,omitempty"`
+	Packages []string `json:"packages,omitempty"` // of the distribution
 }
 
 // Settings hold for all requests of a connection.
@@ -101,6 +115,12 @@ type Facts struct {
 	Runs          bool `json:"runs"`
 	ByHand        bool `json:"by_hand"`        // the agent is not the unit's
 	StopsServices bool `json:"stops_services"` // a restart of the agent would stop or move them
+
+	// Installers of earlier releases leave these empty.
+	Maintains      bool   `json:"maintains"`       // it knows OpPackages and OpUninstall
+	PackageManager string `json:"package_manager"` // "" if it has none that the installer knows
+	LacksRuntime   bool   `json:"lacks_runtime"`   // for containers
+	KeepData       string `json:"keep_data"`       // why Dir must not be deleted; "" if it may be
 
 	Offered   Program `json:"offered"`
 	Installed Program `json:"installed"`

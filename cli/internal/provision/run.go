@@ -44,8 +44,9 @@ type MachineReport struct {
 	Destination string     `json:"destination"`
 	Node        string     `json:"node,omitempty"`
 	Address     string     `json:"address,omitempty"`
-	Version     string     `json:"version,omitempty"` // of its running agent
-	Steps       []Step     `json:"steps"`             // that it needed
+	Version     string     `json:"version,omitempty"`  // of its running agent
+	Steps       []Step     `json:"steps"`              // that it needed
+	Packages    []string   `json:"packages,omitempty"` // of the step "packages"
 	Done        bool       `json:"done"`
 	Warnings    []string   `json:"warnings,omitempty"`
 	Error       *api.Error `json:"error,omitempty"`
@@ -170,7 +171,7 @@ func (r *run) finish(ctx context.Context, err error) (Report, error) {
 			closing.Go(m.shell.close)
 		}
 		line := MachineReport{Destination: m.Destination, Node: m.facts.Name, Address: m.facts.Address, Version: m.facts.Running.Version,
-			Steps: append([]Step{}, m.steps...), Done: m.done, Warnings: m.warnings}
+			Steps: m.allSteps(), Packages: m.packages, Done: m.done, Warnings: m.warnings}
 		if m.err != nil {
 			line.Error = Explain(m.err)
 		}

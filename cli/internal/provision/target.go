@@ -63,6 +63,8 @@ type notes struct {
 	// Founder is the machine on which a cluster was begun from here, until its recovery key is safe. Without it, a
 	// repeated command could not tell that cluster from somebody else's.
 	Founder string `json:"founder,omitempty"`
+	// Closed has the ids of the clusters whose last node was uninstalled from here. No answer can be expected of them.
+	Closed []string `json:"closed,omitempty"`
 }
 
 const notesFile = "machines.json"

@@ -1,0 +1,142 @@
+//go:build linux
+
+package installer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/cli/child"
+	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node"
+)
+
+// uninstall can be repeated after any failure: the settings that say where the data are go last.
+func (i *installer) uninstall(ctx context.Context, steps []provision.Step) error {
+	if slices.Contains(steps, provision.StepLeave) { // the agent notes that, lest it start again as a member
+		wait.Retry(ctx, startWithin, pollEvery, func() bool { return !node.FindAgent(i.cfg.Dir).Runs })
+	}
+	if err := i.stopAll(ctx); err != nil {
+		return fmt.Errorf("stop the node: %w", err)
+	}
+	purge := slices.Contains(steps, provision.StepDeleteData)
+	if purge {
+		if err := deleteData(i.cfg.Dir); err != nil {
+			return fmt.Errorf("delete %s: %w", i.cfg.Dir, err)
+		}
+	}
+	if err := i.removeProgram(ctx, purge); err != nil {
+		return fmt.Errorf("remove the program: %w", err)
+	}
+	return run(ctx, "systemctl", "daemon-reload")
+}
+
+// stopAll ends the agent as for a machine that is switched off, so that it stops its services in order. Then it ends a
+// keeper that had no agent.
+func (i *installer) stopAll(ctx context.Context) error {
+	const dropIn = "/run/systemd/system/" + unit + ".d/uninstall.conf"
+	if i.facts.HasUnit {
+		if err := i.write(dropIn, strings.NewReader("[Service]\nKillSignal=SIGPWR\nTimeoutStopSec=150\n"), 0o644); err != nil {
+			return err
+		}
+		defer os.Remove(filepath.Dir(dropIn)) // if it is empty
+		defer os.Remove(dropIn)
+		if err := run(ctx, "systemctl", "disable", "--now", unit); err != nil { // that reloads the units first
+			return err
+		}
+	}
+	if node.FindAgent(i.cfg.Dir).Runs || !child.Sweep(i.cfg.Dir, commandTimeout) {
+		return errors.New("its agent or its keeper still runs")
+	}
+	_ = os.Unsetenv("XDG_RUNTIME_DIR") // it is this login's, and the unit had none
+	return node.ForgetSecrets(i.cfg.Dir)
+}
+
+func (i *installer) removeProgram(ctx context.Context, purge bool) (err error) {
+	switch {
+	case run(ctx, "dpkg-query", "--status", "isonomia") == nil:
+		err = run(ctx, "dpkg", map[bool]string{false: "--remove", true: "--purge"}[purge], "isonomia")
+	case run(ctx, "rpm", "--query", "isonomia") == nil:
+		err = run(ctx, "rpm", "--erase", "isonomia")
+	}
+	if err != nil {
+		return err
+	}
+	files := []string{i.Installed, unitFile}
+	if purge {
+		files = append(files, configFile, configFile+".rpmsave")
+	}
+	for _, file := range files {
+		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	_ = os.Remove(filepath.Dir(configFile)) // if it is empty
+	return nil
+}
+
+// sharedDirs have files of others, even if somebody gave one to --data.
+var sharedDirs = strings.Fields("/ /etc /home /mnt /opt /root /srv /tmp /usr /usr/local /var /var/lib")
+
+// whyKeep returns why a data directory must not be deleted, or "".
+func whyKeep(dir string) string {
+	if entries, err := os.ReadDir(dir); errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+		return ""
+	}
+	dir, err := filepath.EvalSymlinks(dir)
+	switch {
+	case err != nil:
+		return err.Error()
+	case slices.Contains(sharedDirs, dir) || filepath.Dir(dir) == "/home":
+		return "it is not Isonomia's alone"
+	case !exists(filepath.Join(dir, "node.key")):
+		return "it has no node.key, so it may not be a node's"
+	case exists(filepath.Join(dir, "recovery.key")):
+		return "it has recovery.key, which opens your backups and belongs in a safe place"
+	}
+	mounts, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return err.Error()
+	}
+	below := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace(dir) + "/"
+	for line := range strings.Lines(string(mounts)) {
+		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) {
+			return "a file system is mounted at " + fields[1]
+		}
+	}
+	return ""
+}
+
+// deleteData removes the node's key last, for whyKeep knows the directory by it.
+func deleteData(dir string) error {
+	if why := whyKeep(dir); why != "" {
+		return errors.New(why)
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() == "node.key" {
+			continue
+		}
+		if err := durable.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
+			return err
+		}
+	}
+	for _, path := range []string{filepath.Join(dir, "node.key"), dir} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EBUSY) { // dir may be a disk of its own
+			return err
+		}
+	}
+	return nil
+}

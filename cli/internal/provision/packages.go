@@ -1,0 +1,82 @@
+package provision
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// choosePackages decides what each machine gets from its distribution. It gets nothing that the person has not agreed to.
+func (a *adding) choosePackages() (err error) {
+	var offered []string
+	for _, m := range a.machines {
+		if f := m.facts; f.LacksRuntime && f.Cluster == "" && f.PackageManager != "" {
+			offered = append(offered, f.Name)
+		}
+	}
+	accepted, named := false, slices.Contains(a.opts.Packages, ospackage.Runtime) || slices.Contains(a.opts.Packages, "crun")
+	if len(offered) > 0 && a.opts.Offer != nil && !named && !a.DryRun {
+		if accepted, err = a.opts.Offer(offered); err != nil {
+			return err
+		}
+	}
+	for _, m := range a.machines {
+		m.packages = append(m.packages, a.opts.Packages...)
+		wantsRuntime := a.opts.Runtime || accepted && slices.Contains(offered, m.facts.Name)
+		if wantsRuntime && m.facts.LacksRuntime && !named {
+			m.packages = append(m.packages, ospackage.Runtime)
+		}
+		switch {
+		case (m.packages != nil || wantsRuntime) && !m.facts.Maintains:
+			m.err = tooOld(m.facts)
+		case m.packages != nil && m.facts.PackageManager == "":
+			m.err = Failf("install "+strings.Join(m.packages, ", ")+" there yourself", "it has neither apt-get nor dnf")
+		}
+	}
+	return a.failure(unchanged)
+}
+
+func tooOld(f Facts) error {
+	return Failf("upgrade it first: isonomia node upgrade", "its version %s cannot do that", f.Offered.Version)
+}
+
+// isMissingRuntime is false if the kernel keeps containers from a machine: no package mends that.
+func isMissingRuntime(f doctor.Finding) bool {
+	return f.Code == doctor.CodeContainers && strings.Contains(f.Message, ospackage.Runtime)
+}
+
+func (a *adding) installPackages(m *machine) error {
+	if m.packages == nil {
+		return nil
+	}
+	a.sayf(m, "installing %s with %s", strings.Join(m.packages, ", "), m.facts.PackageManager)
+	_, err := m.call(Request{Op: OpPackages, Packages: m.packages})
+	return err
+}
+
+func (m *machine) allSteps() []Step {
+	if m.packages == nil {
+		return append([]Step{}, m.steps...)
+	}
+	return append([]Step{StepPackages}, m.steps...)
+}
+
+// knownWays replaces the names of nodes among the targets by the remembered ways to their machines.
+func knownWays(given []Target, members []api.Member, known map[string]Target) []Target {
+	targets := slices.Clone(given)
+	for i, t := range given {
+		for _, n := range members {
+			way, ok := known[n.ID]
+			if !ok || t.Destination != n.Name || t.Name != "" || n.Status == statusRemoved {
+				continue
+			}
+			if targets[i].Name, targets[i].Destination = n.Name, way.Destination; t.Options == nil {
+				targets[i].Options = way.Options
+			}
+		}
+	}
+	return targets
+}

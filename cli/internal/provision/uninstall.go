@@ -1,0 +1,108 @@
+package provision
+
+import (
+	"context"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// UninstallOptions are the arguments of Uninstall, with one target.
+type UninstallOptions struct {
+	Options
+	DeleteData bool
+	Confirm    func(Removal) error     // called before any change, also in a dry run
+	Leave      func(node string) error // returns when the node has left the cluster
+}
+
+// Removal is what Uninstall is about to do.
+type Removal struct {
+	Node, Dir string
+	Leaves    bool // its services move to other nodes first
+	Last      bool // the cluster ends with it
+}
+
+// Uninstall takes a machine out of its cluster, stops all that Isonomia runs there, and removes the program.
+func Uninstall(ctx context.Context, o UninstallOptions) (Report, error) {
+	r := &run{Options: o.Options}
+	return r.finish(ctx, r.uninstall(ctx, o))
+}
+
+func (r *run) uninstall(ctx context.Context, o UninstallOptions) (err error) {
+	if r.notes, err = readNotes(r.Dir); err != nil {
+		return err
+	}
+	var c cluster
+	if r.Client != nil {
+		if c, err = clusterOf(ctx, r.Client); api.CodeOf(err) == api.CodeDenied {
+			return err
+		} else if err != nil { // a machine whose agent is off for good needs none
+			r.Progress(r.Targets[0].Destination, "your cluster does not answer: "+Explain(err).Message)
+		}
+	}
+	r.report.Cluster, r.Targets = c.id, knownWays(r.Targets, c.members, r.notes.Nodes)
+	if err := r.inspect(ctx, true); err != nil {
+		return err
+	}
+	m := r.machines[0]
+	var removal Removal
+	if removal, m.err = planRemoval(m, c, o.DeleteData); m.err != nil {
+		return r.failure(unchanged)
+	}
+	onMachine := []Step{StepStop, StepUninstall}
+	if o.DeleteData {
+		onMachine = append(onMachine, StepDeleteData)
+	}
+	if m.steps = onMachine; removal.Leaves {
+		m.steps = append([]Step{StepLeave}, onMachine...)
+	}
+	if err := o.Confirm(removal); err != nil || r.DryRun {
+		return err
+	}
+	if removal.Leaves {
+		err = o.Leave(removal.Node)
+	} else if removal.Last {
+		r.notes.Closed = append(r.notes.Closed, c.id)
+		err = r.remember()
+	}
+	if err != nil {
+		return err
+	}
+	r.sayf(m, "%s", describe(onMachine))
+	_, m.err = m.call(Request{Op: OpUninstall, Steps: m.steps})
+	m.done = m.err == nil
+	return r.failure(incomplete)
+}
+
+// planRemoval refuses a machine on which a cluster may still depend. c is zero if none answers.
+func planRemoval(m *machine, c cluster, deleteData bool) (Removal, error) {
+	f := m.facts
+	r := Removal{Node: f.Name, Dir: f.Dir}
+	others := slices.DeleteFunc(slices.Clone(c.members), func(n api.Member) bool { return n.ID == f.NodeID || gone(n) })
+	self := slices.IndexFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID })
+	switch {
+	case m.Name != "" && m.Name != f.Name:
+		return r, Failf("name the machine as USER@HOST", "this machine is node %s, not %s", f.Name, m.Name)
+	case !f.Maintains:
+		return r, tooOld(f)
+	case f.ByHand:
+		return r, Failf("stop it", "an agent that systemd did not start uses %s", f.Dir)
+	case deleteData && f.KeepData != "":
+		return r, Failf("mend that, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
+	case f.Cluster == "" || f.Left || self >= 0 && gone(c.members[self]):
+	case self < 0 && (f.Runs || f.Enabled):
+		return r, Failf("log in to that cluster; or, to do without its leave, run systemctl disable --now isonomia there, and repeat this",
+			"this machine is node %s of a cluster (%.8s) that you do not reach", f.Name, f.Cluster)
+	case self < 0:
+	case len(others) == 0:
+		r.Last = true
+	case !slices.ContainsFunc(others, func(n api.Member) bool { return n.Role != state.RoleWorker }):
+		return r, Failf("uninstall the workers first", "%s is the last manager, and %s depends on it", f.Name, others[0].Name)
+	case !alive(c.members[self]):
+		return r, Failf("start its agent; or give up what only it has: isonomia remove "+f.Name, "%s is %s, so it cannot hand over its data", f.Name, c.members[self].Status)
+	default:
+		r.Leaves = true
+	}
+	return r, nil
+}
