@@ -35,10 +35,11 @@ func (r *run) uninstall(ctx context.Context, o UninstallOptions) (err error) {
 	}
 	var c cluster
 	if r.Client != nil {
-		if c, err = clusterOf(ctx, r.Client); api.CodeOf(err) == api.CodeDenied {
-			return err
-		} else if err != nil { // a machine whose agent is off for good needs none
-			r.Progress(r.Targets[0].Destination, "your cluster does not answer: "+Explain(err).Message)
+		var silence error
+		if c, silence = clusterOf(ctx, r.Client); api.CodeOf(silence) == api.CodeDenied {
+			return silence
+		} else if silence != nil { // a machine whose agent is off for good needs none
+			r.Progress(r.Targets[0].Destination, "your cluster does not answer: "+Explain(silence).Message)
 		}
 	}
 	r.report.Cluster, r.Targets = c.id, knownWays(r.Targets, c.members, r.notes.Nodes)
