@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,6 +61,15 @@ func (p *newProject) write(name, text string) {
 	}
 }
 
+// nameNodes spares Python's simple server the wait for a name server, which it asks for its own name.
+func nameNodes(c *Cluster) {
+	names := map[string]netip.Addr{}
+	for _, n := range c.Nodes() {
+		names[n.Name] = n.Address()
+	}
+	c.SetHosts(names)
+}
+
 // TestFirstDeploy_Long has the projects that need no build, and nodes that differ in their programs.
 func TestFirstDeploy_Long(t *testing.T) {
 	Require(t)
@@ -70,6 +80,7 @@ func TestFirstDeploy_Long(t *testing.T) {
 	c.Node(1).Start()
 	startWorker(t, c.Node(2), n)
 	c.AwaitMembers(3)
+	nameNodes(c)
 	for kind, want := range map[string]string{"example": "Hello from n", "static": "Hello from a page", "executable": ">serve<", "script": ">app.py<"} {
 		t.Run(kind, func(t *testing.T) { generate(t, n, kind).publish("/", want) })
 	}
@@ -119,6 +130,7 @@ func TestGeneratedProjects(t *testing.T) {
 	soak.Only(t)
 	const python = "/usr/lib/python3/dist-packages/"
 	c := real(t, 2, WithoutInvariants())
+	nameNodes(c)
 	n := c.Node(0)
 	for _, k := range []struct{ kind, needs, path, want string }{
 		{"flask", python + "flask", "/", "Hello from Flask"},

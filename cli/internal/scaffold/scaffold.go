@@ -83,7 +83,7 @@ func Detect(files fs.FS, dirName string, opts Options) Guess {
 		g.note("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this with --dockerfile.")
 	}
 	for _, file := range p.find("*compose*.yaml", "*compose*.yml") {
-		g.note("The model has nothing of " + file + ". To run that instead, give the file to isonomia deploy.")
+		g.note("The model has nothing of " + file + ". To run that instead, deploy the file by its name.")
 	}
 	if p.has(".env") && g.PackageDir() != "" {
 		g.note(".env stays here. Put its settings into env, and its passwords into secrets: isonomia secret --help")

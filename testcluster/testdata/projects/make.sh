@@ -10,15 +10,15 @@ wheels() { # the first is the project's; init must ask for the others
 }
 
 npm_cache() {
-	npm install --cache npm-cache --no-audit --no-fund
+	npm install --cache npm-cache --no-audit --no-fund --omit-lockfile-registry-resolved=false
 	printf 'cache=npm-cache\noffline=true\naudit=false\nregistry=%s\n' "$(npm config get registry)" >.npmrc
 }
 
 server() {
 	cat <<-END
 		#!/usr/bin/python3
-		import http.server, os
-		http.server.HTTPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
+		import http.server, os, socketserver
+		socketserver.TCPServer(("", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
 	END
 }
 
