@@ -155,7 +155,7 @@ func (n *Agent) Stop() {
 	}
 }
 
-// Sweep stops the keepers that killed agents left below dir; their services end with them. It reports whether all were
+// Sweep stops the keepers that killed agents left in or below dir; their services end with them. It reports whether all were
 // gone within limit.
 func Sweep(dir string, limit time.Duration) bool {
 	deadline := time.Now().Add(limit)
@@ -178,7 +178,7 @@ func Sweep(dir string, limit time.Duration) bool {
 	}
 }
 
-// Keepers returns the pids of other processes that are keepers and have an argument below dir.
+// Keepers returns the pids of other processes that are keepers and have dir, or a path below it, as an argument.
 func Keepers(dir string) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -195,7 +195,7 @@ func Keepers(dir string) []int {
 			continue
 		}
 		args := strings.Split(string(bytes.TrimRight(raw, "\x00")), "\x00")
-		beneath := func(arg string) bool { return strings.HasPrefix(arg, dir+"/") }
+		beneath := func(arg string) bool { return strings.HasPrefix(filepath.Clean(arg)+"/", filepath.Clean(dir)+"/") }
 		if len(args) > 2 && args[1] == "keeper" && slices.ContainsFunc(args[2:], beneath) {
 			pids = append(pids, pid)
 		}
