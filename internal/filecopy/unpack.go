@@ -1,0 +1,171 @@
+package filecopy
+
+import (
+	"archive/tar"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+)
+
+var errUnasked = errors.New("the archive has this, which is not part of what was asked for")
+
+// Unpack reads an archive with one file or tree of a name; for Contents, with any. As with cp -r, that goes into the destination
+// if this is a directory, and else becomes it. Each file appears whole or not at all, without its owner and set-id bits.
+func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
+	if name != NameOf(name) || !filepath.IsLocal(name) {
+		return fmt.Errorf("%q cannot be the name of a file here", name)
+	}
+	root, found, err := to.open()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if found != nil && found.IsDir() {
+		if root, err = root.OpenRoot(to.Path); err != nil {
+			return failure(to.String(), err)
+		}
+		defer root.Close()
+		to = Place{Dir: to.String(), Path: name}
+	}
+	in := tar.NewReader(r)
+	first, err := in.Next()
+	switch {
+	case err != nil:
+		return fmt.Errorf("read the archive: %w", err)
+	case name == Contents || first.Typeflag == tar.TypeDir:
+		return tree{in: in, to: to, name: name, warn: warn}.unpack(root, first)
+	case first.Typeflag != tar.TypeReg || first.Name != name:
+		return failure(first.Name, errUnasked)
+	case to.IsDir:
+		return failure(to.String(), errors.New("no such directory"))
+	}
+	return failure(to.String(), writeFile(root, to.Path, first, in))
+}
+
+// tree is a directory that is being unpacked.
+type tree struct {
+	in   *tar.Reader
+	to   Place
+	name string
+	warn func(string)
+	root *os.Root // the directory itself, so that its links cannot reach its neighbours
+}
+
+func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
+	mode := fs.ModePerm
+	if path.Clean(h.Name) == t.name {
+		mode = h.FileInfo().Mode()
+	}
+	if err = makeDir(parent, t.to.Path, mode); err == nil {
+		t.root, err = parent.OpenRoot(t.to.Path)
+	}
+	if err != nil {
+		return failure(t.to.String(), err)
+	}
+	defer t.root.Close()
+	for ; err == nil; h, err = t.in.Next() {
+		file, err := t.locate(h.Name)
+		if err != nil {
+			return err
+		}
+		if err := t.add(file, h); err != nil {
+			return failure(filepath.Join(t.to.String(), file), err)
+		}
+	}
+	if err != io.EOF {
+		return fmt.Errorf("read the archive: %w", err)
+	}
+	return nil
+}
+
+// locate returns the path in the tree for a name in the archive.
+func (t tree) locate(entry string) (string, error) {
+	file, err := filepath.Rel(t.name, filepath.FromSlash(entry))
+	switch {
+	case err != nil || !filepath.IsLocal(file):
+		return "", failure(entry, errUnasked)
+	case strings.Count(file, string(filepath.Separator)) > maxDepth:
+		return "", failure(t.name, errTooDeep)
+	}
+	return file, nil
+}
+
+func (t tree) add(file string, h *tar.Header) error {
+	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // other programs' archives may lack directories
+		return err
+	}
+	switch h.Typeflag {
+	case tar.TypeDir:
+		return makeDir(t.root, file, h.FileInfo().Mode())
+	case tar.TypeReg, tar.TypeGNUSparse:
+		return writeFile(t.root, file, h, t.in)
+	case tar.TypeLink:
+		other, err := t.locate(h.Linkname)
+		if err != nil {
+			return err
+		}
+		return replace(t.root, file, func(temp string, _ bool) error { return t.root.Link(other, temp) })
+	case tar.TypeSymlink:
+		err := replace(t.root, file, func(temp string, _ bool) error { return t.root.Symlink(h.Linkname, temp) })
+		if err == nil || runtime.GOOS != "windows" { // where links need a privilege
+			return err
+		}
+		t.warn(leftOut(h.Name, err))
+	case tar.TypeXGlobalHeader:
+	default:
+		t.warn(leftOut(h.Name, errSpecial))
+	}
+	return nil
+}
+
+// makeDir leaves a directory that exists as it is. A new one is writable, so that it can be filled.
+func makeDir(root *os.Root, dir string, mode fs.FileMode) error {
+	info, err := root.Lstat(dir)
+	switch {
+	case err != nil:
+		return root.Mkdir(dir, mode.Perm()|0o700)
+	case !info.IsDir():
+		return errors.New("a directory cannot replace a file or a link")
+	}
+	return nil
+}
+
+func writeFile(root *os.Root, file string, h *tar.Header, content io.Reader) error {
+	return replace(root, file, func(temp string, exists bool) error {
+		f, err := root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, h.FileInfo().Mode().Perm())
+		if err != nil {
+			return err
+		}
+		if _, err = io.Copy(f, content); err == nil && exists { // a power cut must not take both versions
+			err = f.Sync()
+		}
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+		_ = root.Chtimes(temp, time.Time{}, h.ModTime) // not every file system can
+		return nil
+	})
+}
+
+// replace renames a new file over the old, and so never writes through a link.
+func replace(root *os.Root, file string, create func(temp string, exists bool) error) error {
+	old, err := root.Lstat(file)
+	exists := err == nil
+	if exists && old.Mode().Type()&^fs.ModeSymlink != 0 {
+		return errors.New("a file cannot replace a directory or a device")
+	}
+	temp := filepath.Join(filepath.Dir(file), ".isonomia-cp-"+rand.Text())
+	defer root.Remove(temp)
+	if err := create(temp, exists); err != nil {
+		return err
+	}
+	return root.Rename(temp, file)
+}
