@@ -42,7 +42,7 @@ func (k *keeper) firstNames(spec Spec) (give func() error, err error) {
 		links, err := k.hosts.Links(spec.Names)
 		return func() error { return mountLinks(spec, links) }, err
 	}
-	text := k.hostsOf(spec)
+	text := k.hostsOf(spec.forNames())
 	give = func() error { return confine.Edit(hosts.Path, func(string) string { return text }) }
 	return give, os.WriteFile(givenHosts(spec), []byte(text), 0o600)
 }
@@ -91,7 +91,7 @@ func (k *keeper) updateNames(in *instance, machineChanged bool) error {
 		return err
 	}
 	base, _ := os.ReadFile(givenHosts(spec)) // without it, lines are only added
-	next := k.hostsOf(spec)
+	next := k.hostsOf(spec.forNames())
 	if next == string(base) {
 		return nil
 	}

@@ -33,6 +33,8 @@ type Beside struct {
 
 	// Given is what the service was started with. If it is nil, what the process has now must do.
 	Given *Environment
+	// As, unless nil, runs the command in place of the service's user.
+	As *Account
 }
 
 // Environment is the variables and the working directory of a start.
@@ -60,9 +62,7 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	}
 	var argv []string
 	sys := &syscall.SysProcAttr{Setsid: true, Setctty: b.Terminal != "", Pdeathsig: syscall.SIGKILL}
-	if c.User != nil {
-		sys.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
-	}
+	sys.Credential = b.credentialFor(c)
 	err = ownthread.Run(func() (err error) {
 		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil && c.Enter != nil {
 			err = c.Enter()
@@ -98,7 +98,7 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 	if b.Terminal != "" {
 		env = append(env, "TERM="+b.Terminal)
 	}
-	who, err := credentialOf(proc)
+	who, err := b.credential(proc)
 	if err != nil {
 		return 0, err
 	}

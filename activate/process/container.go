@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	accounts "github.com/moby/sys/user"
+	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -206,6 +207,9 @@ func idForProcess(id, heir int) int {
 // runIn runs the command in the container whose process 1 is pid.
 func (b Beside) runIn(ctx context.Context, container oci.Bundle, pid int) (int, error) {
 	e := oci.Exec{Argv: b.Argv, Env: slices.Clone(b.Env), Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr, Terminal: b.Terminal != ""}
+	if b.As != nil {
+		e.User = &specs.User{UID: b.As.UID, GID: b.As.GID, AdditionalGids: b.As.Groups}
+	}
 	if e.Terminal {
 		e.Env = append(e.Env, "TERM="+b.Terminal)
 	}

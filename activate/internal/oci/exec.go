@@ -24,7 +24,8 @@ type Exec struct {
 	Argv                  []string
 	Env                   []string // added
 	Stdin, Stdout, Stderr *os.File
-	Terminal              bool // the three files are one
+	Terminal              bool        // the three files are one
+	User                  *specs.User // in place of the first command's
 }
 
 const (
@@ -76,15 +77,27 @@ func (b Bundle) frozen() bool {
 	return bytes.HasPrefix(text, []byte("1"))
 }
 
-func (b Bundle) writeProcess(path string, e Exec) error {
+// Process returns what the first command was started with.
+func (b Bundle) Process() (specs.Process, error) {
 	var config struct{ Process specs.Process }
 	text, err := os.ReadFile(b.path(configFile))
-	if err := cmp.Or(err, json.Unmarshal(text, &config)); err != nil {
+	if err == nil {
+		err = json.Unmarshal(text, &config)
+	}
+	return config.Process, err
+}
+
+func (b Bundle) writeProcess(path string, e Exec) error {
+	p, err := b.Process()
+	if err != nil {
 		return err
 	}
-	p := config.Process
 	p.Args, p.Env, p.Terminal = e.Argv, append(p.Env, e.Env...), e.Terminal
-	if text, err = json.Marshal(p); err != nil {
+	if u := e.User; u != nil {
+		p.User.UID, p.User.GID, p.User.AdditionalGids = u.UID, u.GID, u.AdditionalGids
+	}
+	text, err := json.Marshal(p)
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(path, text, 0o600)

@@ -18,15 +18,15 @@ const initPath = "/dev/init"
 func findInit() (string, error) {
 	self, _ := os.Executable()
 	for _, program := range []string{find("tini-static", "catatonit", "docker-init"), self} {
-		if runsAnywhere(program) {
+		if RunsAnywhere(program) {
 			return filepath.EvalSymlinks(program)
 		}
 	}
 	return "", errors.New("init = true needs a statically linked program: install the package tini")
 }
 
-// runsAnywhere reports whether every user may run a program, and it needs no library.
-func runsAnywhere(program string) bool {
+// RunsAnywhere reports whether every user may run a program, and it needs no library.
+func RunsAnywhere(program string) bool {
 	f, err := elf.Open(program)
 	if err != nil {
 		return false

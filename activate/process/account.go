@@ -1,0 +1,127 @@
+package process
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	accounts "github.com/moby/sys/user"
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+// Account is a user as a service knows it: in a container, the ids are the container's.
+type Account struct {
+	keeper.User
+	Home      string
+	contained bool
+}
+
+// ErrMachineUser refuses a user of the node in place of a service's own.
+var ErrMachineUser = errors.New("outside a container, another user is one of the machine")
+
+// FindAccount resolves "USER[:GROUP]" in the files that process pid has now, because entry points add and renumber users. With
+// pid 0 they are the node's. It returns nil for the user that the process has anyway.
+func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
+	root := "/"
+	if pid != 0 {
+		root = filepath.Join(procOf(pid), "root")
+	}
+	passwd := cmp.Or(readInside(root, "etc/passwd"), "root:x:0:0::/:\n")
+	_, contained := oci.BundleOf(pid)
+	defaults, ids := accounts.ExecUser{Home: "/"}, oci.IDs
+	if !contained {
+		defaults.Gid, ids = noGroup, math.MaxInt32
+	}
+	found, err := accounts.GetExecUser(name, &defaults, strings.NewReader(passwd), strings.NewReader(readInside(root, "etc/group")))
+	if err != nil {
+		return nil, fmt.Errorf("%w; name a user that the service knows, or a number", err)
+	}
+	groups := append([]int{found.Gid}, found.Sgids...)
+	if max(found.Uid, slices.Max(groups)) >= ids || min(found.Uid, slices.Min(groups)) < 0 {
+		return nil, fmt.Errorf("user %.80q has an id beyond %d", name, ids-1)
+	}
+	a := &Account{keeper.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}, cmp.Or(found.Home, "/"), contained}
+	for _, g := range groups {
+		a.Groups = append(a.Groups, uint32(g))
+	}
+	if contained {
+		return a, nil
+	}
+	if own, err := credentialOf(procOf(pid)); err == nil && own.Uid == a.UID && (own.Gid == a.GID || !strings.Contains(name, ":")) {
+		return nil, nil
+	}
+	if !mayBeRoot || os.Geteuid() != 0 {
+		return nil, ErrMachineUser
+	}
+	return a, nil
+}
+
+// noGroup is the group of a number that the machine has no account for.
+const noGroup = 65534
+
+func procOf(pid int) string { return filepath.Join("/proc", strconv.Itoa(pid)) }
+
+// readInside returns a regular file of a tree that a service controls, or "".
+func readInside(root, name string) string {
+	dir, err := os.Open(root)
+	if err != nil {
+		return ""
+	}
+	defer dir.Close()
+	fd, err := unix.Openat2(int(dir.Fd()), name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
+	if err != nil {
+		return ""
+	}
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	if unix.Fstat(fd, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Mode&unix.S_IROTH == 0 {
+		return ""
+	}
+	f, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", fd))
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	text, _ := io.ReadAll(io.LimitReader(f, min(st.Size, maxAccounts)))
+	return string(text)
+}
+
+func (a *Account) credential() *syscall.Credential {
+	return &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: a.Groups}
+}
+
+// credential returns who runs the command beside a process that is in no container.
+func (b Beside) credential(proc string) (*syscall.Credential, error) {
+	own, err := credentialOf(proc)
+	switch {
+	case err != nil || b.As == nil:
+		return own, err
+	case b.As.contained: // its container has just ended, and its root must not become the machine's
+		return nil, activate.ErrNotRunning
+	}
+	return b.As.credential(), nil
+}
+
+// credentialFor returns who runs the command for a service without a process; nil: the agent.
+func (b Beside) credentialFor(c runner.Command) *syscall.Credential {
+	switch {
+	case b.As != nil:
+		return b.As.credential()
+	case c.User != nil:
+		return &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
+	}
+	return nil
+}

@@ -1,0 +1,191 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+)
+
+// Files are copied by a helper: this program, which takes the service's root directory and user before it touches one. So the
+// kernel grants it what it grants the service, and nothing of an image is executed. It stays outside the service's control group,
+// whose memory may not suffice for it.
+
+// copyArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
+const copyArgument = "isonomia-copy-files"
+
+// The helper's further descriptors.
+const (
+	programFD = 3 + iota
+	rootFD
+)
+
+// Copy is the service's end of isonomia cp.
+type Copy struct {
+	Path   string // absolute, below the working directory, or below "~"
+	Name   string // of the file or tree in the archive
+	Upload bool
+}
+
+// copyJob is what the helper is told.
+type copyJob struct {
+	Copy
+	Dir, Home string
+	User      *syscall.Credential // nil: it stays the agent's
+	Chroot    bool
+
+	contained bool // User has the ids of a container
+}
+
+// Copy packs files to Stdout, or unpacks them from Stdin, as a command of Run would see them; with pid 0, one of RunFor.
+// Stderr gets a line for each warning, and a last one for the failure if the exit code is not 0.
+func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy) (code int, err error) {
+	job, err := b.copyJob(pid, shell, c)
+	if err != nil {
+		return 0, err
+	}
+	text, err := json.Marshal(job)
+	if err != nil {
+		return 0, err
+	}
+	argv, open := []string{fmt.Sprint("/proc/self/fd/", programFD), copyArgument, string(text)}, []string{"/proc/self/exe"}
+	if job.Chroot {
+		open = append(open, filepath.Join(procOf(pid), "root"))
+	}
+	if job.contained { // a program with threads cannot enter a user namespace
+		nsenter, err := search("nsenter", oci.Path)
+		if err != nil {
+			return 0, err
+		}
+		argv = append([]string{nsenter, "--user", "--target", strconv.Itoa(pid), "--"}, argv...)
+	}
+	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: []string{}, Dir: "/", Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr,
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}} // it ends with its pipes
+	for _, path := range open {
+		f, err := os.Open(path)
+		if err != nil {
+			return 0, err
+		}
+		defer f.Close()
+		cmd.ExtraFiles = append(cmd.ExtraFiles, f)
+	}
+	return runUntil(ctx, cmd)
+}
+
+func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) {
+	if pid == 0 {
+		dir := cmp.Or(shell.Dir, "/")
+		return copyJob{Copy: c, Dir: dir, Home: dir, User: b.credentialFor(shell)}, nil
+	}
+	given, err := b.environment(procOf(pid))
+	if err != nil {
+		return copyJob{}, err
+	}
+	job := copyJob{Copy: c, Dir: given.Dir, Home: cmp.Or(lookup(b.Env, "HOME"), lookup(given.Variables, "HOME"), "/"), Chroot: os.Geteuid() == 0}
+	container, contained := oci.BundleOf(pid)
+	switch job.contained = contained; {
+	case contained && b.As != nil:
+		job.User = b.As.credential()
+	case contained:
+		first, err := container.Process()
+		job.User = &syscall.Credential{Uid: first.User.UID, Gid: first.User.GID, Groups: first.User.AdditionalGids}
+		return job, err
+	case job.Chroot:
+		job.User, err = b.credential(procOf(pid))
+	}
+	return job, err
+}
+
+// Every program that can be an agent can be the helper, even a test.
+func init() {
+	if len(os.Args) != 3 || os.Args[1] != copyArgument {
+		return
+	}
+	if err := copyFiles(os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+func copyFiles(text string) error {
+	var job copyJob
+	if err := json.Unmarshal([]byte(text), &job); err != nil {
+		return err
+	}
+	if err := job.confine(); err != nil {
+		return fmt.Errorf("become the service's user: %w", err)
+	}
+	warn := func(text string) { fmt.Fprintln(os.Stderr, text) }
+	if job.Upload {
+		return filecopy.Unpack(untilHangUp(os.Stdin), job.place(), job.Name, warn)
+	}
+	return filecopy.Pack(os.Stdout, job.place(), job.Name, warn)
+}
+
+func (j copyJob) confine() error {
+	syscall.Close(programFD)
+	syscall.Umask(0o022)
+	if j.Chroot {
+		if err := syscall.Fchdir(rootFD); err != nil {
+			return err
+		}
+		syscall.Close(rootFD)
+		if err := syscall.Chroot("."); err != nil {
+			return err
+		}
+	}
+	if j.User == nil {
+		return nil
+	}
+	var groups []int
+	for _, g := range j.User.Groups {
+		groups = append(groups, int(g))
+	}
+	if err := syscall.Setgroups(groups); err != nil {
+		return err
+	}
+	if err := syscall.Setgid(int(j.User.Gid)); err != nil {
+		return err
+	}
+	return syscall.Setuid(int(j.User.Uid))
+}
+
+func (j copyJob) place() filecopy.Place {
+	switch {
+	case filepath.IsAbs(j.Path):
+		return filecopy.At(j.Path)
+	case j.Path == "~" || strings.HasPrefix(j.Path, "~/"):
+		return filecopy.Below(j.Home, "."+j.Path[1:])
+	}
+	return filecopy.Below(j.Dir, j.Path)
+}
+
+// untilHangUp turns SIGHUP into a failed read, so that a half-written file is removed.
+func untilHangUp(in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	hangUp := make(chan os.Signal, 1)
+	signal.Notify(hangUp, syscall.SIGHUP)
+	go func() {
+		<-hangUp
+		w.CloseWithError(errors.New("the copy was cut off"))
+	}()
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r
+}

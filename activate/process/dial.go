@@ -1,0 +1,31 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+)
+
+// DialContainer connects to a port in the network of the container whose process 1 is pid, also one that is only on its loopback.
+func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err error) {
+	if _, ok := oci.BundleOf(pid); !ok {
+		return nil, activate.ErrNotRunning
+	}
+	err = gateway.InProcess(pid, func() (first error) {
+		for _, host := range []netip.Addr{routing.ContainerAddress, netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
+			var err error
+			if c, err = new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(host, port).String()); err == nil {
+				return nil
+			}
+			first = cmp.Or(first, err)
+		}
+		return first
+	})
+	return c, err
+}
