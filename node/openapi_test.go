@@ -185,6 +185,7 @@ service "sessions" {
 service "web" {
   type       = "process"
   depends_on = ["sessions"]
+  port "http" {}
   run {
     command = ["/bin/sh", "-c", "echo hello; exec sleep 1000"]
   }
@@ -225,7 +226,26 @@ func (n tour) deployments() {
 	n.get("ports", "transfers")
 	n.ask("POST /v1/abort", `{"proposal": "abort"}`)
 	n.get("watch?intent=2")
-	n.must(n.Exec(n.t.Context(), api.ExecRequest{Service: "web", Command: []string{"/bin/true"}}, api.ExecStreams{In: http.NoBody, Out: io.Discard, Errors: io.Discard}))
+	n.sessions()
+}
+
+func (n tour) sessions() {
+	ctx, streams := n.t.Context(), api.ExecStreams{In: http.NoBody, Out: io.Discard, Errors: io.Discard}
+	req := api.ExecRequest{Service: "web", Command: []string{"/bin/true"}}
+	n.get("model")
+	n.must(n.Exec(ctx, req, streams))
+	n.ask("POST /v1/run/plan", `{"service": "web"}`)
+	n.must(n.RunOneOff(ctx, api.OneOffRequest{ExecRequest: req}, streams))
+	req.User = "no such user"
+	if _, err := n.Exec(ctx, req, streams); err == nil {
+		n.t.Error("a command ran as an unknown user")
+	}
+	n.must(nil, n.Copy(ctx, api.CopyRequest{Service: "web", Path: "~"}, http.NoBody, io.Discard, func(string) {}))
+	n.ask("POST /v1/port-forward/plan", `{"service": "web"}`)
+	conn, err := n.Forward(ctx, api.ForwardRequest{Service: "web"})
+	if n.must(nil, err); err == nil {
+		conn.Close()
+	}
 }
 
 func (n tour) snapshots() {
@@ -277,6 +297,7 @@ func (n tour) alerts() {
 
 func (n tour) access() {
 	n.ask("POST /v1/secrets", `{"name": "pin", "value": "MTIzNA=="}`)
+	n.ask("POST /v1/secrets/import", `{"values": {"pin": "NDMyMQ=="}}`)
 	n.ask("POST /v1/secrets/reveal", `{"name": "pin"}`)
 	n.ask("POST /v1/people", `{"name": "ann"}`)
 	token := n.field("id", n.ask("POST /v1/tokens", `{}`))

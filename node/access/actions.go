@@ -22,6 +22,11 @@ type actionDetails struct {
 
 	On    bool     `json:"on"`
 	Hosts []string `json:"hosts"`
+
+	User   string `json:"user"`
+	Path   string `json:"path"`
+	Upload bool   `json:"upload"`
+	Port   string `json:"port"`
 }
 
 const maintenancePath = "/v1/ingress/maintenance"
@@ -36,11 +41,20 @@ func (a subject) action(path string) string {
 	}
 	snapshot := cmp.Or(a.Generation, a.Snapshot)
 	from := when(snapshot != 0, " from snapshot ", snapshot)
+	as := when(a.User != "", " as ", a.User)
 	switch route := api.StepRoute(path); {
 	case route == api.StepDrain && a.Undo:
 		return "undo the drain of " + a.Node
 	case path == maintenancePath:
 		return strings.TrimSpace("maintenance " + cmp.Or(when(a.On, "on"), "off") + " " + strings.Join(a.Hosts, " "))
+	case strings.HasPrefix(path, "/v1/exec") && as != "":
+		return "exec " + a.Service + as
+	case path == "/v1/run":
+		return "run a command in " + a.Service + as
+	case path == "/v1/cp":
+		return "cp " + cmp.Or(when(a.Upload, "to "), "from ") + a.Service + ":" + a.Path + as
+	case strings.HasPrefix(path, "/v1/port-forward"):
+		return "port-forward " + a.Service + when(a.Port != "", " ", a.Port) + when(path == "/v1/port-forward", ", a connection")
 	case route == api.StepSnapshot:
 		return "snapshot " + a.Service
 	case route == api.StepRestore:

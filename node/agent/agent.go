@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
@@ -164,6 +165,7 @@ func New(cfg Config) *Agent {
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	a.Replication, a.schedule.archives = a.newReplication(), a.newArchives()
 	all.replication = a.Replication
+	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
@@ -228,7 +230,7 @@ func (a *Agent) loop(ctx context.Context) {
 	if len(a.terms.permits.all()) > 0 {
 		_ = a.extend(ctx) // each turn tries again
 	}
-	a.instances.sweep(ctx)
+	a.instances.sweepOnce(ctx)
 	resume := sync.OnceFunc(func() {
 		a.instances.guardAll()
 		a.Locks.restore()

@@ -50,6 +50,7 @@ type instances struct {
 	guards   map[string]guarded
 
 	imageChecks imageChecks
+	oneOffs     oneOffs
 	replication *replication.Manager
 
 	hostless atomic.Int32 // steps that wait in awaitHost
@@ -265,6 +266,9 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 	if i.checkModule(in) != nil && i.own.typeOf(in.ID) == "" {
 		return nil // it was refused here, and nothing of it runs
 	}
+	if isPlainState(in.Type) {
+		defer i.oneOffs.exclude(in.System, in.Service)()
+	}
 	defer m.changed()
 	return m.Stop(ctx, in)
 }
@@ -331,6 +335,9 @@ func (i *instances) dump(ctx context.Context, s *state.State, r state.Instance, 
 	if err != nil {
 		return data.Dumped{}, err
 	}
+	if users == data.Ended {
+		defer i.oneOffs.exclude(r.System, r.Service)()
+	}
 	return i.cfg.States.Dump(ctx, s, t, users)
 }
 
@@ -387,6 +394,7 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	if err != nil {
 		return data.Loaded{}, err
 	}
+	defer i.oneOffs.exclude(r.System, r.Service)()
 	var omitted omissions
 	if derivedData, constraints := reconcile.MayOmit(s, i.cfg.Node, snap); derivedData {
 		t.Omit, t.Salvage = omitted.add, constraints

@@ -205,11 +205,7 @@ func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []str
 			}
 		}
 	}()
-	for _, key := range writers {
-		start, _ := a.own.startOf(key)
-		if start == "" {
-			continue
-		}
+	for _, start := range a.startsOfWriters(r, writers) {
 		held = append(held, start)
 		switch err := a.cfg.Keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now

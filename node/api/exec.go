@@ -32,6 +32,8 @@ type ExecRequest struct {
 	Terminal *TerminalSize `json:"terminal,omitempty"` // the command gets a terminal
 	// Index chooses among the instances of a service with per_node; absent = the first that runs.
 	Index *int `json:"index,omitempty"`
+	// User is "USER[:GROUP]", by name or number, in place of the service's. Outside a container the node must allow root.
+	User string `json:"user,omitempty"`
 }
 
 // TerminalSize is the size of the caller's terminal.
@@ -126,9 +128,17 @@ type ExecStreams struct {
 
 // Exec runs a command as part of a service, and returns its exit code.
 func (c *Client) Exec(ctx context.Context, req ExecRequest, s ExecStreams) (code int, err error) {
+	if req.User != "" {
+		return c.session(ctx, "/v1/exec-as", req, s)
+	}
+	return c.session(ctx, "/v1/exec", req, s)
+}
+
+// session connects the streams to what a request starts, and returns its exit code.
+func (c *Client) session(ctx context.Context, path string, req any, s ExecStreams) (code int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := c.upgrade(ctx, req)
+	conn, err := c.upgrade(ctx, path, req)
 	if err != nil {
 		return 0, err
 	}
@@ -139,11 +149,13 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ExecStreams) (code
 		_ = frames.Copy(FrameInput, s.In)
 		_ = frames.Send(FrameInput, nil) // the end of the input
 	}()
-	go func() {
-		for size := range s.Sizes {
-			_ = frames.SendJSON(FrameSize, size)
-		}
-	}()
+	if s.Sizes != nil {
+		go func() {
+			for size := range s.Sizes {
+				_ = frames.SendJSON(FrameSize, size)
+			}
+		}()
+	}
 	for r := bufio.NewReader(conn); ; {
 		kind, p, err := ReadFrame(r)
 		switch {
@@ -170,12 +182,12 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ExecStreams) (code
 }
 
 // upgrade asks for a session and returns its connection.
-func (c *Client) upgrade(ctx context.Context, body ExecRequest) (io.ReadWriteCloser, error) {
+func (c *Client) upgrade(ctx context.Context, path string, body any) (io.ReadWriteCloser, error) {
 	raw, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://isonomia/v1/exec", bytes.NewReader(raw))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://isonomia"+path, bytes.NewReader(raw))
 	if err != nil {
 		return nil, err
 	}

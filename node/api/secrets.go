@@ -94,6 +94,18 @@ func (c *Client) SetSecret(ctx context.Context, req SecretRequest) (SecretSet, e
 	return call[SecretSet](ctx, c, changeTimeout, http.MethodPost, "/v1/secrets", req)
 }
 
+// SecretsRequest is the body of POST /v1/secrets/import.
+type SecretsRequest struct {
+	System string            `json:"system"`
+	Values map[string][]byte `json:"values"`       // by name
+	By     string            `json:"by,omitempty"` // only nodes may say that, of their own callers
+}
+
+// SetSecrets sets several secrets in one step, so that no service starts with only some of them.
+func (c *Client) SetSecrets(ctx context.Context, req SecretsRequest) ([]SecretSet, error) {
+	return call[[]SecretSet](ctx, c, changeTimeout, http.MethodPost, "/v1/secrets/import", req)
+}
+
 // RevealSecret returns a value.
 func (c *Client) RevealSecret(ctx context.Context, req SecretRequest) (SecretValue, error) {
 	return call[SecretValue](ctx, c, queryTimeout, http.MethodPost, "/v1/secrets/reveal", req)

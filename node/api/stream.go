@@ -30,7 +30,7 @@ const (
 	maxLine = 64 << 20
 )
 
-// LogQuery says which log lines to send. Empty fields do not restrict.
+// LogQuery says which log lines to send. Empty fields do not restrict. Service may name several, with commas.
 type LogQuery struct {
 	System, Service, Node string
 	Tail                  int // newest lines; negative means all that are kept

@@ -4,6 +4,7 @@ package secrets
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -75,40 +76,68 @@ func purpose(system, name string, number uint64) string {
 
 // Set gives a secret another value, unless it has that one already. Only the leader can.
 func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretSet, err error) {
-	if err := check(v.cfg.Replica.State(), req); err != nil {
+	all, err := v.SetAll(ctx, api.SecretsRequest{System: req.System, By: req.By, Values: map[string][]byte{req.Name: req.Value}})
+	if err != nil {
 		return out, err
 	}
+	return all[0], nil
+}
+
+// SetAll is Set for several secrets. All are checked first, and written in one log entry.
+func (v *Vault) SetAll(ctx context.Context, req api.SecretsRequest) ([]api.SecretSet, error) {
 	for range setTries {
-		s := v.cfg.Replica.State()
-		out = api.SecretSet{System: req.System, Name: req.Name, Services: state.SecretUsers(s, req.System, req.Name), Warning: hiddenBytes(req)}
-		out.Ingresses = s.Systems.At(req.System).IngressesUsing(req.Name)
-		secret := s.Secrets.At(state.SecretKey(req.System, req.Name))
-		newest := secret.Newest()
-		if out.Version = newest.Number; newest.Box != nil {
-			if have, err := v.reveal(req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
-				out.Unchanged, out.Index = true, s.Index
-				return out, nil
+		out, cmds, err := v.changes(v.cfg.Replica.State(), req)
+		if err != nil || len(cmds) == 0 {
+			return out, err
+		}
+		results, err := v.cfg.Replica.Propose(ctx, cmds...)
+		if err != nil {
+			return nil, err
+		}
+		stale := false
+		for i, res := range results {
+			if res.Err() == nil {
+				v.Announce(cmds[i].(state.SetSecret))
 			}
+			stale, err = stale || res.Code == state.ErrStale, cmp.Or(err, res.Err())
 		}
-		out.Version = secret.NextNumber()
-		sealed, err := v.seal(s, req, out.Version)
-		if err != nil {
-			return out, err
-		}
-		set := state.SetSecret{System: req.System, Name: req.Name, Version: sealed}
-		res, err := v.cfg.Replica.Propose(ctx, set)
-		if err != nil {
-			return out, err
-		}
-		if res[0].Code == state.ErrStale {
+		if stale {
 			continue
 		}
-		if out.Index = res[0].Index; res[0].Err() == nil {
-			v.Announce(set)
+		for i := range out {
+			out[i].Index = results[0].Index
 		}
-		return out, res[0].Err()
+		return out, err
 	}
-	return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("others set secret %s at the same time", req.Name), Hint: "Try again."}
+	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("others set secret %s at the same time", strings.Join(state.SortedKeys(req.Values), " or ")), Hint: "Try again."}
+}
+
+// changes returns an answer for each secret, and a command for each whose value differs.
+func (v *Vault) changes(s *state.State, all api.SecretsRequest) (out []api.SecretSet, cmds []state.Command, err error) {
+	for _, name := range state.SortedKeys(all.Values) {
+		req := api.SecretRequest{System: all.System, Name: name, Value: all.Values[name], By: all.By}
+		if err := check(s, req); err != nil {
+			return nil, nil, err
+		}
+		secret := s.Secrets.At(state.SecretKey(req.System, name))
+		newest := secret.Newest()
+		set := api.SecretSet{System: req.System, Name: name, Version: newest.Number, Index: s.Index, Warning: hiddenBytes(req),
+			Services: state.SecretUsers(s, req.System, name), Ingresses: s.Systems.At(req.System).IngressesUsing(name)}
+		if newest.Box != nil {
+			have, err := v.reveal(req.System, name, newest)
+			set.Unchanged = err == nil && bytes.Equal(have, req.Value)
+		}
+		if !set.Unchanged {
+			set.Version = secret.NextNumber()
+			sealed, err := v.seal(s, req, set.Version)
+			if err != nil {
+				return nil, nil, err
+			}
+			cmds = append(cmds, state.SetSecret{System: req.System, Name: name, Version: sealed})
+		}
+		out = append(out, set)
+	}
+	return out, cmds, nil
 }
 
 // SealAll encrypts the next versions of a system's secrets, for a generation to set. Only the leader can.

@@ -135,7 +135,7 @@ func checkRun(r state.Instance) error {
 	name := r.Service
 	switch {
 	case !r.Job && !r.IsJob():
-		return &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "To start it anew: isonomia restart " + name}
+		return &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "For one command: isonomia run " + name + " -- COMMAND. To start it anew: isonomia restart " + name}
 	case r.Halted != "":
 		return halted(name, r.Halted)
 	case r.Moving() && !r.Run.Open(): // its log has nothing to follow

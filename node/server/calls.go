@@ -66,7 +66,8 @@ var (
 	// The proposal's id makes it idempotent.
 	callCompose = rpc.Call[origin, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
 	// The same value makes no new version.
-	callSetSecret = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+	callSetSecret  = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
 
 	callReveal              = rpc.Call[api.SecretRequest, api.SecretValue]{Pattern: "POST /v1/secrets/reveal", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
 	callNewRecovery         = rpc.Call[struct{}, api.RecoveryKey]{Pattern: "POST /v1/recovery-key", From: rpc.AsRoute, Timeout: leaderPatience}
@@ -89,7 +90,11 @@ var (
 	callRestore       = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
 	callGC            = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
 	callCheck         = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}
-	callExec          = rpc.Call[[]byte, rpc.Stream]{Pattern: "POST /v1/exec", From: rpc.AsRoute} // an api.ExecRequest, as the client sent it
+	callExec          = sessionCall{Pattern: "POST /v1/exec", From: rpc.AsRoute}
+	callExecAs        = sessionCall{Pattern: "POST /v1/exec-as", From: rpc.AsRoute}
+	callOneOff        = sessionCall{Pattern: "POST /v1/run", From: rpc.AsRoute}
+	callCopy          = sessionCall{Pattern: "POST /v1/cp", From: rpc.AsRoute}
+	callForward       = sessionCall{Pattern: "POST /v1/port-forward", From: rpc.AsRoute}
 	callUpgradeKeeper = rpc.Call[api.UpgradeKeeperRequest, api.KeeperUpgrade]{Pattern: "POST /v1/upgrade-keeper", From: rpc.AsRoute}
 	callLogs          = linesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
 	callEvents        = linesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}

@@ -2,20 +2,17 @@ package server
 
 import (
 	"cmp"
-	"encoding/json"
-	"fmt"
-	"io"
+	"context"
 	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/session"
@@ -25,54 +22,71 @@ import (
 const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
-func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxRequest))
-	var req api.ExecRequest
-	if err == nil {
-		err = json.Unmarshal(body, &req)
+func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
+	inst, err := runningInstance(n.known.State(), n.id.ID, req)
+	switch {
+	case err != nil:
+		return err
+	case inst.Node != n.id.ID && req.User != "":
+		return n.passOn(w, r, callExecAs, inst, body)
+	case inst.Node != n.id.ID:
+		return n.passOn(w, r, callExec, inst, body)
 	}
-	if err != nil || r.Header.Get("Upgrade") != api.ExecProtocol {
-		writeError(w, &api.Error{Code: api.CodeUsage, Message: "that is no request for a session"})
-		return
-	}
-	s := n.known.State()
-	inst, err := runningInstance(s, n.id.ID, req)
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	if inst.Node != n.id.ID && access.Node(r.Context()) == "" {
-		asker := http.Header{askerHeader: {access.Asker(r.Context(), "")}}
-		if err := callExec.Proxy(w, r, n.nodes, inst.Node, body, asker); err != nil {
-			writeError(w, err)
-		}
-		return
-	}
-	pid := 0
-	observed := func() bool {
-		pid = n.cfg.Agent.Observed()[inst.Key].PID
-		return pid != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
-	}
-	if inst.Node != n.id.ID || !wait.Retry(r.Context(), observeWithin, observeWithin/100, observed) {
-		writeError(w, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", req.Service, s.NodeName(inst.Node)), Hint: "See isonomia status."})
-		return
-	}
-	shell, err := agent.Shell(n.cfg.Agent, inst, len(req.Command) > 0)
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	given, err := n.cfg.Agent.Environment(r.Context(), inst.Key)
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: fmt.Sprintf("%s was run, by %s", filepath.Base(append(req.Command, shell.Program)[0]), access.Asker(r.Context(), r.Header.Get(askerHeader)))})
-	n.session(w, req, pid, given, shell)
+	return n.execHere(w, r, inst, req)
 }
 
-// askerHeader names the original caller of a forwarded connection.
-const askerHeader = "Isonomia-Asker"
+func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest) error {
+	target, err := n.target(r.Context(), inst, req.User, len(req.Command) > 0)
+	if err != nil {
+		return err
+	}
+	n.tellSession(r, inst, req.User, filepath.Base(append(req.Command, target.Shell.Program)[0])+" was run")
+	return serveSession(context.Background(), w, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+		return target.Exec(ctx, b, req.Command)
+	})
+}
+
+// postCopy opens a session whose input or output is a tar archive.
+func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
+	inst, err := runningInstance(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
+	if err != nil {
+		return err
+	}
+	if inst.Node != n.id.ID {
+		return n.passOn(w, r, callCopy, inst, body)
+	}
+	target, err := n.target(r.Context(), inst, req.User, true)
+	if err != nil {
+		return err
+	}
+	n.tellSession(r, inst, req.User, "cp was run")
+	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return s.Instances.At(inst.Key).Phase == state.Active })
+	defer done()
+	return serveSession(ctx, w, nil, func(ctx context.Context, b process.Beside) (int, error) {
+		code, err := target.Copy(ctx, b, process.Copy{Path: req.Path, Name: cmp.Or(req.Top, filecopy.Contents), Upload: req.Upload})
+		if n.cfg.Agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
+			return 0, interrupted(inst)
+		}
+		return code, err
+	})
+}
+
+// target finds the process of a local instance. withCommand is as in agent.Shell.
+func (n *Server) target(ctx context.Context, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
+	t = session.Target{User: user, MayBeRoot: n.cfg.AllowRoot}
+	observed := func() bool {
+		t.PID = n.cfg.Agent.Observed()[inst.Key].PID
+		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
+	}
+	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
+		return t, n.noProcess(inst)
+	}
+	if t.Shell, err = agent.Shell(n.cfg.Agent, inst, withCommand); err != nil {
+		return t, err
+	}
+	t.Given, err = n.cfg.Agent.Environment(ctx, inst.Key)
+	return t, err
+}
 
 // runningInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
 func runningInstance(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
@@ -106,33 +120,4 @@ func preference(r state.Instance, here string) (rank int) {
 		rank++
 	}
 	return rank
-}
-
-// execLinger bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would
-// be refused. A node that passes the session on would then drop the output that it has not delivered yet.
-const execLinger = time.Minute
-
-// session runs a command on the connection of a request.
-func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, given *keeper.Environment, shell runner.Command) {
-	conn, buffered, err := http.NewResponseController(w).Hijack()
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Time{})
-	if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+api.ExecProtocol+"\r\n\r\n"); err != nil {
-		return
-	}
-	frames := api.NewFrames(conn)
-	code, gone, err := session.RunWith(buffered, frames, req, pid, given, shell)
-	end := api.ExecEnd{Code: code}
-	if err != nil {
-		end.Error = asError(err)
-	}
-	_ = frames.SendJSON(api.FrameEnd, end)
-	select {
-	case <-gone:
-	case <-time.After(execLinger):
-	}
 }

@@ -51,9 +51,6 @@ func parseLogQuery(r *http.Request) (logQuery, error) {
 			return q, err
 		}
 	}
-	if q.service == "" {
-		return q, &api.Error{Code: api.CodeUsage, Message: "which service's logs?"}
-	}
 	return q, nil
 }
 
@@ -94,7 +91,7 @@ func (q logQuery) values() url.Values {
 	return v
 }
 
-// getLogs answers with a service's lines, from every node that has or had it, oldest first.
+// getLogs answers with the lines of services, from every node that has or had them, oldest first.
 func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 	q, err := parseLogQuery(r)
 	if err != nil {
@@ -105,7 +102,7 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		n.sendOwnLogs(w, r, q)
 		return
 	}
-	err = n.knowsService(r.Context(), q)
+	err = n.knowsServices(r.Context(), q)
 	if err == nil && q.node != "" {
 		_, err = memberNamed(n.known.State(), q.node)
 	}
@@ -177,9 +174,9 @@ func serviceNames(s *state.State, system string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// ownLines returns the newest lines of this node. A long line takes several records, and few may match, so more are
+// serviceLines returns the newest lines of one service on this node. A long line takes several records, and few may match, so more are
 // read until there are enough lines.
-func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
+func (n *streams) serviceLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) {
 		if q.tail >= allLines {
 			n.readLines(ctx, q, 0, yield)
@@ -237,10 +234,9 @@ func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery
 	n.followOwn(r.Context(), q, cursorOf(r), func(l api.LogLine) error { return out.send(l) })
 }
 
-// followOwn passes on the lines after a cursor, or else those that are written from now on.
-func (n *streams) followOwn(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
+// followService passes on the lines of one service after a time.
+func (n *streams) followService(ctx context.Context, q logQuery, after time.Time, send func(api.LogLine) error) {
 	const lookBack = 10_000 // records that may be written while the end of the log is sought
-	after := resumeAt(cursor, time.Now())
 	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: after, Follow: true})
 	for line, err := range logs.Whole(log, true) {
 		if err != nil || line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {

@@ -71,6 +71,9 @@ var (
 	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node without a leader: the last time at which its knowledge was current.")
 	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be asked, separated by commas.")
 
+	upgradeHeaders = route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"`").Required()}
+	sessionFrames  = route.Upgrade("frames in both directions")
+
 	tarArchive = route.Raw("a tar archive", "application/x-tar")
 )
 
@@ -101,8 +104,8 @@ func (n *Server) statusRoutes() []route.Route {
 		Answer: route.JSON[[]api.Reservation](),
 	}, {
 		Pattern: "GET /v1/logs", Right: access.See, Handler: n.streams.getLogs,
-		ID: "streamLogs", Summary: "Read the output of a service",
-		Params: route.Params{systemParam, serviceParam, route.Query[string]("node", "Only the lines from this node."),
+		ID: "streamLogs", Summary: "Read the output of services",
+		Params: route.Params{systemParam, route.Query[string]("service", "The services, separated by commas. Default: all."), route.Query[string]("node", "Only the lines from this node."),
 			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), route.Query[time.Time]("until", "Only the lines up to this time."),
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
@@ -151,11 +154,43 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "The steps run in order until one fails. Each needs the role of its own route.",
 		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
 	}, {
-		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: n.postExec,
+		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.known.query(n.getModel),
+		ID: "getModel", Summary: "Get the files of the deployed model",
+		Params: route.Params{systemParam, route.Query[uint64]("generation", "Default: the newest deployment that has succeeded."), consistentParam, staleHeader},
+		Answer: route.JSON[api.Model](),
+	}, {
+		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgrading(n.postExec),
 		ID: "exec", Summary: "Run a command as part of a service",
 		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",
-		Params:  route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"`").Required()},
-		Body:    route.JSON[api.ExecRequest]("service"), Answer: route.Upgrade("frames in both directions"),
+		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
+	}, {
+		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgrading(n.postExec),
+		ID: "execAs", Summary: "Run a command in a service as another user",
+		Details: "The same as `exec`, where a node of an earlier release would ignore `user`.",
+		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service", "user"), Answer: sessionFrames,
+	}, {
+		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.planOneOff)),
+		ID: "planRun", Summary: "Show where a one-off command would run",
+		Body: route.JSON[api.OneOffRequest]("service"), Answer: route.JSON[api.OneOffPlan](),
+	}, {
+		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgrading(n.postOneOff),
+		ID: "run", Summary: "Run a command in a fresh instance of a service",
+		Details: "The frames are those of `exec`.",
+		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service", "command"), Answer: sessionFrames,
+	}, {
+		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgrading(n.postCopy),
+		ID: "copyFiles", Summary: "Copy files to or from a service",
+		Details: "The frames are those of `exec`, with a tar archive as input or output. It is complete only if the exit code is 0.",
+		Params:  upgradeHeaders, Body: route.JSON[api.CopyRequest]("service", "path"), Answer: sessionFrames,
+	}, {
+		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.planForward)),
+		ID: "planForward", Summary: "List the ports of a service that can be forwarded",
+		Body: route.JSON[api.ForwardRequest]("service"), Answer: route.JSON[[]api.ForwardPort](),
+	}, {
+		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgrading(n.postForward),
+		ID: "forward", Summary: "Connect to a port of a service",
+		Details: "The frames are those of `exec`. An empty one ends its direction. See node/api/forward.go.",
+		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
 		Internal: true, // passes a deployment to the leader
@@ -412,6 +447,10 @@ func (n *Server) secretRoutes() []route.Route {
 		Pattern: "POST /v1/secrets", Right: access.Deploy, Handler: handle(n.door.postSecret),
 		ID: "setSecret", Summary: "Set a secret",
 		Body: route.JSON[api.SecretRequest]("name"), Answer: route.JSON[api.SecretSet](),
+	}, {
+		Pattern: "POST /v1/secrets/import", Right: access.Deploy, Handler: handle(asked(n.door.importSecrets)),
+		ID: "importSecrets", Summary: "Set several secrets in one step",
+		Body: route.JSON[api.SecretsRequest]("values"), Answer: route.JSON[[]api.SecretSet](),
 	}, {
 		Pattern: "POST /v1/secrets/reveal", Right: access.Deploy, Handler: handle(n.door.postReveal),
 		ID: "revealSecret", Summary: "Read the value of a secret",

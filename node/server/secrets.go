@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -33,6 +34,21 @@ func (n vaultDoor) postSecret(r *http.Request) (any, error) {
 	out, err := callSetSecret.OnLeader(r.Context(), n.nodes, req, n.vault.Set)
 	if err == nil {
 		awaitIndex(r.Context(), n.fsm, out.Index)
+	}
+	return out, err
+}
+
+func (n vaultDoor) importSecrets(ctx context.Context, req api.SecretsRequest) ([]api.SecretSet, error) {
+	req.System, req.By = systemOf(req.System), access.Asker(ctx, req.By)
+	if err := checkSystem(req.System); err != nil {
+		return nil, err
+	}
+	if len(req.Values) == 0 || len(req.Values) > state.MaxSecrets {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an import has 1 to %d values, and this has %d", state.MaxSecrets, len(req.Values))}
+	}
+	out, err := callSetSecrets.OnLeader(ctx, n.nodes, req, n.vault.SetAll)
+	if err == nil && len(out) > 0 {
+		awaitIndex(ctx, n.fsm, out[0].Index)
 	}
 	return out, err
 }

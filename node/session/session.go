@@ -1,4 +1,4 @@
-// Package session implements isonomia exec: it runs a command beside a service's process, for a remote caller.
+// Package session implements isonomia exec, run and cp: it runs a command beside a service's process, for a remote caller.
 package session
 
 import (
@@ -47,13 +47,25 @@ func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell run
 
 // RunWith is Run with the environment that the process was given.
 func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given *process.Environment, shell runner.Command) (code int, gone <-chan struct{}, err error) {
-	s, err := open(req.Terminal)
+	return Serve(context.Background(), from, to, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+		return Target{PID: pid, Given: given, Shell: shell}.Exec(ctx, b, req.Command)
+	})
+}
+
+// Work is what a session does. It gets the caller's streams, and returns an exit code.
+type Work func(context.Context, process.Beside) (code int, err error)
+
+// Serve is Run for any work. That also ends with outer, whose cause is then the error.
+func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.TerminalSize, work Work) (code int, gone <-chan struct{}, err error) {
+	s, err := open(terminal)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer s.close(s.ours)
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(outer)
+	left := make(chan struct{})
 	go func() {
+		defer close(left)
 		defer cancel()
 		s.feed(from)
 	}()
@@ -65,21 +77,14 @@ func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given
 			}
 		})
 	}
-	b := s.command(req)
-	if len(b.Argv) == 0 {
-		b.Argv = append([]string{shell.Program}, shell.Args...)
-	}
-	if b.Env, b.Given = shell.Env, given; pid == 0 {
-		code, err = b.RunFor(ctx, shell)
-	} else {
-		code, err = b.Run(ctx, pid)
-	}
+	code, err = work(ctx, process.Beside{Stdin: s.theirs[0], Stdout: s.theirs[1], Stderr: s.theirs[2], Terminal: s.terminal})
+	err = cmp.Or(context.Cause(outer), err)
 	s.close(s.theirs)
 	for _, f := range s.outputs {
 		_ = f.SetReadDeadline(time.Now().Add(lastOutput))
 	}
 	outputs.Wait()
-	return code, ctx.Done(), err
+	return code, left, err
 }
 
 // streams has the ends of a command's streams: pipes, or a terminal.
@@ -127,10 +132,6 @@ func (s *streams) close(files []*os.File) {
 	for _, f := range files {
 		_ = f.Close() // some are the same, or closed already
 	}
-}
-
-func (s *streams) command(req api.ExecRequest) process.Beside {
-	return process.Beside{Argv: req.Command, Stdin: s.theirs[0], Stdout: s.theirs[1], Stderr: s.theirs[2], Terminal: s.terminal}
 }
 
 // feed passes the caller's input to the command, until the caller disconnects.

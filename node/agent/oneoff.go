@@ -1,0 +1,168 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// oneOffs are the instances of isonomia run on this node. State does not know them, but they write to the files of services.
+// So whatever needs those files still must pause or exclude them here.
+type oneOffs struct {
+	programs process.OneOffs
+	sweep    sync.Once // of what an earlier agent has left; it comes before the first start
+
+	mu       sync.Mutex // guards what follows
+	running  map[*oneOff]bool
+	excluded map[stateName]int
+}
+
+type oneOff struct {
+	start  string // the keeper's id
+	writes []stateName
+	end    context.CancelCauseFunc
+	gone   chan struct{}
+}
+
+// RunOneOff calls run with a fresh instance that is like r, but gets no connections. run must return when its context ends.
+func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
+	i, s := a.instances, a.cfg.Replica.State()
+	i.sweepOnce(context.WithoutCancel(ctx))
+	checks := []hook{{"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage}}
+	if err := a.runHooks(ctx, checks, s, r); err != nil {
+		return err
+	}
+	if _, err := i.stage(r.InstanceSpec).RestoringIn(restoreEpoch(s, r)); r.Managed && err == nil {
+		return dataInUse(r.Service)
+	}
+	spec := r.InstanceSpec
+	spec.Key += "-" + rand.Text()[:8]
+	in := i.of(s, spec, r.Claim)
+	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // only then does the node keep a lease
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	o := &oneOff{start: i.oneOffs.programs.StartID(in), writes: filesOf(s, r), end: end, gone: make(chan struct{})}
+	unlock := a.paused.Lock(r.Key) // a snapshot that is under way would not pause it
+	if err := i.oneOffs.add(o); err != nil {
+		unlock()
+		return err
+	}
+	defer func() {
+		if err := i.oneOffs.programs.Stop(context.WithoutCancel(ctx), in); err != nil {
+			a.cfg.Log.Warn("ending a one-off instance", "service", r.Service, "err", err)
+		}
+		i.oneOffs.remove(o)
+	}()
+	started, err := i.oneOffs.programs.Start(ctx, in)
+	if unlock(); err == nil && ctx.Err() == nil {
+		err = run(ctx, started)
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+func (i *instances) sweepOnce(ctx context.Context) {
+	i.oneOffs.sweep.Do(func() {
+		if err := i.oneOffs.programs.Sweep(ctx); err != nil {
+			i.cfg.Log.Debug("ending one-off instances", "err", err) // a new keeper has none
+		}
+		i.sweep(ctx)
+	})
+}
+
+// filesOf returns the states whose files an instance may write: its own, and local ones that no server stands before.
+func filesOf(s *state.State, r state.Instance) []stateName {
+	all := []stateName{{r.System, r.Service}}
+	for _, on := range r.DependsOn {
+		if d, ok := s.Dependency(on); ok && d.Node == r.Node && isPlainState(d.Spec.Type) {
+			all = append(all, stateName{d.System, d.Service})
+		}
+	}
+	return all
+}
+
+// isPlainState reports whether a type is files without a program, such as a volume.
+func isPlainState(typ string) bool {
+	return types.Of(typ).StateDir && types.Of(typ).Ports == 0 && !types.Runs(typ)
+}
+
+func dataInUse(service string) error {
+	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("the command cannot run while the data of %s are saved, restored or moved", service),
+		Hint: "Run it again when that has ended; see isonomia events."}
+}
+
+func (all *oneOffs) add(o *oneOff) error {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, name := range o.writes {
+		if all.excluded[name] > 0 {
+			return dataInUse(name.service)
+		}
+	}
+	if all.running == nil {
+		all.running = map[*oneOff]bool{}
+	}
+	all.running[o] = true
+	return nil
+}
+
+func (all *oneOffs) remove(o *oneOff) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	delete(all.running, o)
+	close(o.gone)
+}
+
+// writing returns those that may write one of the states.
+func (all *oneOffs) writing(names ...stateName) (found []*oneOff) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for o := range all.running {
+		if slices.ContainsFunc(o.writes, func(name stateName) bool { return slices.Contains(names, name) }) {
+			found = append(found, o)
+		}
+	}
+	return found
+}
+
+// exclude ends those that may write a state, and refuses new ones until admit is called.
+func (all *oneOffs) exclude(system, service string) (admit func()) {
+	name := stateName{system, service}
+	count := func(by int) {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		if all.excluded == nil {
+			all.excluded = map[stateName]int{}
+		}
+		all.excluded[name] += by
+	}
+	count(1)
+	for _, o := range all.writing(name) {
+		o.end(dataInUse(service))
+		<-o.gone
+	}
+	return func() { count(-1) }
+}
+
+// startsOfWriters returns the keeper's ids for the instances with these keys, for their one-offs, and for all others that write r.
+func (a *Agent) startsOfWriters(r state.Instance, keys []string) (starts []string) {
+	s, names := a.cfg.Replica.State(), []stateName{{r.System, r.Service}}
+	for _, key := range keys {
+		if start, _ := a.own.startOf(key); start != "" {
+			starts = append(starts, start)
+		}
+		writer := s.Specs.At(key)
+		names = append(names, stateName{writer.System, writer.Service})
+	}
+	for _, o := range a.instances.oneOffs.writing(names...) {
+		starts = append(starts, o.start)
+	}
+	return starts
+}

@@ -1,0 +1,77 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+)
+
+// ForwardRequest is the body of POST /v1/port-forward and of POST /v1/port-forward/plan.
+type ForwardRequest struct {
+	System  string `json:"system"`
+	Service string `json:"service"`
+	Node    string `json:"node,omitempty"` // name; "" = wherever the service is at each connection
+	// Port is the name or the number of a TCP port. A container need not declare it. In a plan, "" stands for all.
+	Port string `json:"port,omitempty"`
+}
+
+// ForwardPort is a row of the answer to POST /v1/port-forward/plan.
+type ForwardPort struct {
+	Port   string `json:"port"`   // for a ForwardRequest; it stays valid when the service moves
+	Number int    `json:"number"` // as other services know it
+}
+
+// PlanForward returns the ports that a request means.
+func (c *Client) PlanForward(ctx context.Context, req ForwardRequest) ([]ForwardPort, error) {
+	return call[[]ForwardPort](ctx, c, queryTimeout, http.MethodPost, "/v1/port-forward/plan", req)
+}
+
+// Forward connects to a port of a service, and returns the session for Carry. The node waits a while for a service that moves.
+func (c *Client) Forward(ctx context.Context, req ForwardRequest) (io.ReadWriteCloser, error) {
+	return c.upgrade(ctx, "/v1/port-forward", req)
+}
+
+// Carry joins a TCP connection to a session, and closes both when they or ctx have ended. The client sends frames of the kind
+// FrameInput, and the node FrameOutput. An empty one ends its direction, and FrameEnd resets the connection.
+func Carry(ctx context.Context, conn *net.TCPConn, session io.ReadWriteCloser, kind byte) {
+	_ = conn.SetLinger(0) // a stream that breaks off must not look complete
+	end := func() { conn.Close(); session.Close() }
+	defer end()
+	defer context.AfterFunc(ctx, end)()
+	var halfClosed atomic.Bool
+	endDirection := func() {
+		if halfClosed.Swap(true) {
+			session.Close()
+		}
+	}
+	frames, sent := NewFrames(session), make(chan struct{})
+	go func() {
+		defer close(sent)
+		if frames.Copy(kind, conn) != io.EOF {
+			_ = frames.Send(FrameEnd, nil) // the other side closes, once it has read all
+			return
+		}
+		_ = frames.Send(kind, nil)
+		endDirection()
+	}()
+	refuse := sync.OnceFunc(func() {
+		go func() { <-sent; _ = frames.Send(FrameEnd, nil) }() // an early answer goes first
+	})
+	for r := bufio.NewReader(session); ; {
+		switch got, p, err := ReadFrame(r); {
+		case err != nil || got == FrameEnd:
+			return
+		case len(p) == 0:
+			_, _ = conn.SetLinger(-1), conn.CloseWrite()
+			endDirection()
+		default:
+			if _, err := conn.Write(p); err != nil {
+				refuse()
+			}
+		}
+	}
+}

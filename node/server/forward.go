@@ -1,0 +1,112 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	forwardPatience = time.Minute // for a service that moves or fails over
+	forwardRetry    = 250 * time.Millisecond
+	forwardDial     = 5 * time.Second
+)
+
+func (n *Server) planForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
+	s := n.known.State()
+	all, err := forwardCandidates(s, n.id.ID, req)
+	if err != nil {
+		return nil, err
+	}
+	ports, err := forwardPorts(s, all[0], req.Port)
+	for _, p := range ports {
+		out = append(out, p.ForwardPort)
+	}
+	return out, err
+}
+
+// postForward carries one connection. Each looks for the service anew, and so a client follows it from node to node.
+func (n *Server) postForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
+	if access.Node(r.Context()) != "" { // the first node chooses and waits
+		req.Node = n.cfg.Name
+		return n.forwardOnce(w, r, req, body)
+	}
+	wait.Retry(r.Context(), forwardPatience, forwardRetry, func() bool {
+		err = n.forwardOnce(w, r, req, body)
+		return api.CodeOf(err) != api.CodeUnreachable
+	})
+	return err
+}
+
+func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {
+	s := n.known.State()
+	all, err := forwardCandidates(s, n.id.ID, req)
+	if err != nil {
+		return err
+	}
+	err = &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: req.Service + " does not run at the moment", Hint: "See isonomia status."}
+	for _, inst := range all {
+		if inst.Halted != "" && !inst.Obsolete {
+			return halted(inst.Service, inst.Halted)
+		}
+		if !takesConnections(s, inst) {
+			continue
+		}
+		ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return mayServe(s, inst) })
+		if inst.Node == n.id.ID {
+			err = n.forwardHere(ctx, w, s, inst, req.Port)
+		} else {
+			err = n.passOn(w, r.WithContext(ctx), callForward, inst, body)
+		}
+		moved := ctx.Err() != nil
+		if done(); err == nil {
+			return nil
+		} else if moved {
+			err = &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: req.Service + " has left " + s.NodeName(inst.Node)}
+		}
+	}
+	return err
+}
+
+func (n *Server) forwardHere(ctx context.Context, w http.ResponseWriter, s *state.State, inst state.Instance, port string) error {
+	ports, err := forwardPorts(s, inst, port)
+	if err != nil {
+		return err
+	}
+	if len(ports) > 1 {
+		return &api.Error{Code: api.CodeUsage, Where: inst.Service, Message: inst.Service + " has several ports: name one"}
+	}
+	conn, err := n.dialPort(ctx, inst, ports[0])
+	if err != nil {
+		return fmt.Errorf("port %s of %s on %s: %w", ports[0].Port, inst.Service, n.cfg.Name, err)
+	}
+	defer conn.Close()
+	caller, err := upgrade(w)
+	if err == nil {
+		api.Carry(ctx, conn.(*net.TCPConn), caller, api.FrameOutput)
+	}
+	return err
+}
+
+func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardPort) (conn net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, forwardDial)
+	defer cancel()
+	if len(p.hosts) == 0 {
+		return process.DialContainer(ctx, n.cfg.Agent.Observed()[inst.Key].PID, uint16(p.Number))
+	}
+	for _, host := range p.hosts {
+		if conn, err = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(p.onNode))); err == nil {
+			break
+		}
+	}
+	return conn, err
+}

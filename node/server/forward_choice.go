@@ -1,0 +1,108 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// forwardCandidates returns the instances that a request may mean, the best first. There is at least one.
+func forwardCandidates(s *state.State, here string, req api.ForwardRequest) (all []state.Instance, err error) {
+	system := systemOf(req.System)
+	if _, err := deployed(s, system, []string{req.Service}, ""); err != nil {
+		return nil, err
+	}
+	node, err := deployed(s, system, nil, req.Node)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range s.ServiceInstances(system, req.Service) {
+		if node == "" || r.Node == node {
+			all = append(all, r)
+		}
+	}
+	if len(all) == 0 {
+		return nil, &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: fmt.Sprintf("%s does not run on %s", req.Service, req.Node), Hint: "See isonomia status."}
+	}
+	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
+	return all, nil
+}
+
+// mayServe is false once an instance's node is down, or another node has its data. Open connections are then reset.
+func mayServe(s *state.State, r state.Instance) bool {
+	holder := s.Custody.At(r.DataKey()).Node
+	return s.IsMember(r.Node) && !s.Nodes.At(r.Node).Down && (!r.Managed || holder == "" || holder == r.Node)
+}
+
+// takesConnections includes an instance that sleeps: its address wakes it.
+func takesConnections(s *state.State, r state.Instance) bool {
+	return mayServe(s, r) && (r.Phase == state.Active || r.Phase == state.Sleeping)
+}
+
+// forwardPort is a port with the way to it, from the instance's node.
+type forwardPort struct {
+	api.ForwardPort
+	hosts  []string // to try in order; none: the port is inside a container
+	onNode int
+}
+
+// forwardPorts returns the port with a name or number, or all for "". On the node's network a caller reaches only the service's own.
+func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort, error) {
+	all := declaredPorts(s, r)
+	if asked == "" && len(all) > 0 {
+		return all, nil
+	}
+	number, err := strconv.ParseUint(asked, 10, 16)
+	isNumber, inContainer := err == nil && number != 0, r.Spec.Launch.Container.Enabled && !r.IsImageServer()
+	i := slices.IndexFunc(all, func(p forwardPort) bool { return p.Port == asked || isNumber && p.Number == int(number) })
+	if i < 0 && isNumber {
+		i = slices.IndexFunc(all, func(p forwardPort) bool { return p.onNode == int(number) })
+	}
+	switch {
+	case i >= 0:
+		return all[i : i+1], nil
+	case isNumber && inContainer:
+		return []forwardPort{{ForwardPort: api.ForwardPort{Port: asked, Number: int(number)}}}, nil
+	}
+	var known []string
+	for _, p := range all {
+		known = append(known, fmt.Sprintf("%s (%d)", p.Port, p.Number))
+	}
+	hint := "It has " + cmp.Or(strings.Join(known, ", "), "none in its model") + "."
+	if inContainer {
+		hint += " In a container, any other can be named by its number."
+	}
+	return nil, &api.Error{Code: api.CodeNotFound, Where: r.Service, Message: strings.TrimSpace(fmt.Sprintf("%s has no TCP port %.80s", r.Service, asked)), Hint: hint}
+}
+
+func declaredPorts(s *state.State, r state.Instance) (all []forwardPort) {
+	seen, hosted := plan.Hosted(s, r.InstanceSpec)
+	if types.Of(r.Spec.Type).HasLogin() && !hosted {
+		return machineServerPort(s, r)
+	}
+	numbers := seen.Spec.VirtualPorts()
+	for _, name := range state.SortedKeys(numbers) {
+		if !slices.Contains(strings.Split(r.Spec.Launch.Datagrams, ":"), name) {
+			all = append(all, forwardPort{api.ForwardPort{Port: name, Number: numbers[name]}, []string{seen.Spec.Host}, seen.Spec.Ports[name]})
+		}
+	}
+	return all
+}
+
+// machineServerPort returns that of a database on the machine's own server. Only the usual number counts, and only if no service
+// has it: by its settings, a model could name the closed port of another system.
+func machineServerPort(s *state.State, r state.Instance) []forwardPort {
+	t := types.Of(r.Spec.Type)
+	usual := t.Port(nil)
+	number, _ := strconv.Atoi(usual)
+	if t.Port(r.Spec.Settings) != usual || len(s.NumberHolders("ports", number, r.Node)) > 0 {
+		return nil
+	}
+	return []forwardPort{{api.ForwardPort{Port: usual, Number: number}, []string{s.ListenHost(r.Node), "127.0.0.1"}, number}}
+}

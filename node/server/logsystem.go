@@ -1,0 +1,89 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// This file joins the logs of several services on one node.
+
+// newLogsEvery is how often a followed system is searched for services that have come since.
+const newLogsEvery = time.Second
+
+func (q logQuery) isOfOneService() bool { return q.service != "" && !strings.Contains(q.service, ",") }
+
+func (q logQuery) of(service string) logQuery {
+	q.service = service
+	return q
+}
+
+func (n *streams) knowsServices(ctx context.Context, q logQuery) error {
+	if q.service == "" {
+		if n.known.State().Systems.Has(q.system) || n.known.fsm.Leader() == "" {
+			return nil
+		}
+		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Name another with --system."}
+	}
+	for service := range strings.SplitSeq(q.service, ",") {
+		if err := n.knowsService(ctx, q.of(service)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loggedServices returns the services of a query that have a log on this node.
+func (n *streams) loggedServices(q logQuery) (services []string) {
+	files, _ := os.ReadDir(agent.LogDir(n.dir, q.system)) // missing if nothing has run here
+	asked := strings.Split(q.service, ",")
+	for _, f := range files {
+		if name, ok := strings.CutSuffix(f.Name(), ".log"); ok && !f.IsDir() && (q.service == "" || slices.Contains(asked, name)) {
+			services = append(services, name)
+		}
+	}
+	return services
+}
+
+// ownLines returns the newest lines of this node.
+func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
+	if q.isOfOneService() {
+		return n.serviceLines(ctx, q)
+	}
+	q.until = cmp.Or(q.until, time.Now()) // all logs end at one moment, from which a follower goes on
+	var all []logLines
+	for _, service := range n.loggedServices(q) {
+		all = append(all, n.serviceLines(ctx, q.of(service)))
+	}
+	if q.tail >= allLines {
+		return mergeLogs(all)
+	}
+	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
+}
+
+// followOwn passes on the lines after a cursor, or else those that are written from now on. Several goroutines may call send.
+func (n *streams) followOwn(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
+	after := resumeAt(cursor, time.Now())
+	if q.isOfOneService() {
+		n.followService(ctx, q, after, send)
+		return
+	}
+	var followers sync.WaitGroup
+	defer followers.Wait()
+	for followed := map[string]bool{}; ctx.Err() == nil; wait.For(ctx, newLogsEvery) {
+		for _, service := range n.loggedServices(q) {
+			if !followed[service] {
+				followed[service] = true
+				followers.Go(func() { n.followService(ctx, q.of(service), after, send) })
+			}
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/session"
+)
+
+func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOffPlan, error) {
+	s := n.known.State()
+	isJob := func(r state.Instance) bool { return !r.Obsolete && (r.Job || r.IsJob()) }
+	if slices.ContainsFunc(s.ServiceInstances(systemOf(req.System), req.Service), isJob) {
+		return api.OneOffPlan{Job: true}, nil
+	}
+	inst, err := oneOffOriginal(s, n.id.ID, req.ExecRequest)
+	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
+}
+
+// postOneOff opens a session in a fresh instance. A database has no second instance: there it is exec.
+func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
+	inst, err := oneOffOriginal(n.known.State(), n.id.ID, req.ExecRequest)
+	switch {
+	case err != nil:
+		return err
+	case len(req.Command) == 0:
+		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
+	case inst.Node != n.id.ID:
+		return n.passOn(w, r, callOneOff, inst, body)
+	case !types.Runs(inst.Spec.Type):
+		return n.execHere(w, r, inst, req.ExecRequest)
+	}
+	n.tellSession(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")
+	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return holdsItsPlace(s, inst.Key) })
+	defer done()
+	return serveSession(ctx, w, req.Terminal, func(ctx context.Context, b process.Beside) (code int, err error) {
+		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+			if !req.NoEntrypoint {
+				req.Command = slices.Concat(fresh.Entrypoint, req.Command)
+			}
+			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.cfg.AllowRoot}.Exec(ctx, b, req.Command)
+			return err
+		})
+		return code, err
+	})
+}
+
+// holdsItsPlace reports whether an instance, running or not, still has its packages, its user id and its data on its node.
+func holdsItsPlace(s *state.State, key string) bool {
+	r, ok := s.Instances.Get(key)
+	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec)
+	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == state.Active)
+}
+
+// oneOffOriginal finds the instance that a fresh one is modelled on: one that runs, or else one that is stopped, sleeps or fails.
+func oneOffOriginal(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
+	inst, err := runningInstance(s, here, req)
+	if api.CodeOf(err) != api.CodeConflict {
+		return inst, err
+	}
+	all := slices.Clone(s.ServiceInstances(systemOf(req.System), req.Service))
+	if slices.ContainsFunc(all, func(r state.Instance) bool { return r.Obsolete && r.Phase.Alive() }) { // it still has the files
+		return inst, err
+	}
+	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
+	for _, r := range all {
+		meant := (req.Node == "" || s.NodeName(r.Node) == req.Node) && (req.Index == nil || r.Index == *req.Index)
+		if meant && types.Runs(r.Spec.Type) && holdsItsPlace(s, r.Key) {
+			return r, nil
+		}
+	}
+	return inst, err
+}

@@ -1,0 +1,121 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/session"
+)
+
+// This file has what exec, run, cp and port-forward share: a connection that is upgraded, on the node of an instance.
+
+// sessionCall passes on the body of a request as the client sent it.
+type sessionCall = rpc.Call[[]byte, rpc.Stream]
+
+// upgrading adapts a handler that returns an error only before it has answered.
+func upgrading[Q any](serve func(w http.ResponseWriter, r *http.Request, req Q, body []byte) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxRequest))
+		var req Q
+		if err != nil || json.Unmarshal(body, &req) != nil || r.Header.Get("Upgrade") != api.ExecProtocol {
+			writeError(w, &api.Error{Code: api.CodeUsage, Message: "that is no request for a session"})
+		} else if err := serve(w, r, req, body); err != nil {
+			writeError(w, err)
+		}
+	}
+}
+
+// askerHeader names the original caller of a forwarded connection.
+const askerHeader = "Isonomia-Asker"
+
+// passOn leads a session to the node of an instance, unless it comes from a node already.
+func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
+	if access.Node(r.Context()) != "" {
+		return n.noProcess(inst)
+	}
+	return call.Proxy(w, r, n.nodes, inst.Node, body, http.Header{askerHeader: {access.Asker(r.Context(), "")}})
+}
+
+func (n *Server) noProcess(inst state.Instance) error {
+	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
+}
+
+func interrupted(inst state.Instance) error {
+	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("interrupted: %s was stopped, replaced or moved", inst.Service), Hint: "See isonomia status, and try again."}
+}
+
+// tellSession emits an event at the beginning of a session. The audit log hears of it at its end.
+func (n *Server) tellSession(r *http.Request, inst state.Instance, user, what string) {
+	if user != "" {
+		what += fmt.Sprintf(" as %.80s", user)
+	}
+	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(askerHeader))})
+}
+
+// while returns a context that ends when something about an instance no longer holds.
+func (n *Server) while(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	changed, stop := n.fsm.Watch()
+	go func() {
+		defer stop()
+		for holds(n.known.State()) {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+		cancel(interrupted(inst))
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// upgraded is the connection of a request, after the answer 101.
+type upgraded struct {
+	io.Reader
+	io.WriteCloser
+}
+
+func upgrade(w http.ResponseWriter) (upgraded, error) {
+	conn, buffered, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return upgraded{}, err
+	}
+	_ = conn.SetDeadline(time.Time{})
+	// If the caller has gone, the first read tells.
+	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+api.ExecProtocol+"\r\n\r\n")
+	return upgraded{buffered, conn}, nil
+}
+
+// execLinger bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would
+// be refused. A node that passes the session on would then drop the output that it has not delivered yet.
+const execLinger = time.Minute
+
+// serveSession does work on the connection of a request.
+func serveSession(ctx context.Context, w http.ResponseWriter, terminal *api.TerminalSize, work session.Work) error {
+	conn, err := upgrade(w)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	frames := api.NewFrames(conn)
+	code, gone, err := session.Serve(ctx, conn, frames, terminal, work)
+	end := api.ExecEnd{Code: code}
+	if err != nil {
+		end.Error = asError(err)
+	}
+	_ = frames.SendJSON(api.FrameEnd, end)
+	select {
+	case <-gone:
+	case <-time.After(execLinger):
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Target is the instance in which a session works.
+type Target struct {
+	PID   int // 0: the service has no process, and Shell says where its data are
+	Given *process.Environment
+	Shell runner.Command
+
+	User      string // in place of the service's own
+	MayBeRoot bool   // the node allows that
+}
+
+// Exec runs a command, or the shell if there is none.
+func (t Target) Exec(ctx context.Context, b process.Beside, command []string) (int, error) {
+	b, err := t.enter(b)
+	if err != nil {
+		return 0, err
+	}
+	if b.Argv = command; len(command) == 0 {
+		b.Argv = append([]string{t.Shell.Program}, t.Shell.Args...)
+	}
+	if t.PID == 0 {
+		return b.RunFor(ctx, t.Shell)
+	}
+	return b.Run(ctx, t.PID)
+}
+
+// Copy sends or receives files.
+func (t Target) Copy(ctx context.Context, b process.Beside, c process.Copy) (int, error) {
+	b, err := t.enter(b)
+	if err != nil {
+		return 0, err
+	}
+	return b.Copy(ctx, t.PID, t.Shell, c)
+}
+
+func (t Target) enter(b process.Beside) (_ process.Beside, err error) {
+	if b.Env, b.Given = t.Shell.Env, t.Given; t.User == "" {
+		return b, nil
+	}
+	if b.As, err = process.FindAccount(t.User, t.PID, t.MayBeRoot); b.As != nil {
+		b.Env = append(slices.Clip(b.Env), "HOME="+b.As.Home)
+	}
+	if errors.Is(err, process.ErrMachineUser) {
+		err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused to act as %q: %v", t.User, err),
+			Hint: `Leave out --user, give an image isolation = "container", or run the node's agent as root with --allow-root.`}
+	}
+	return b, err
+}
