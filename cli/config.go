@@ -16,12 +16,12 @@ import (
 func newConfigCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "Check and format the files of a model",
+		Short:   "Check and format a model, and show the deployed one",
 		Example: "  isonomia config check ./mysystem\n  isonomia config fmt ./mysystem",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newConfigCheckCommand(c), newConfigConvertCommand(c), newConfigFormatCommand(c))
+	cmd.AddCommand(newConfigCheckCommand(c), newConfigConvertCommand(c), newConfigFormatCommand(c), newConfigShowCommand(c))
 	return cmd
 }
 

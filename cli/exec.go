@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"os"
 	"strings"
 
@@ -19,61 +18,70 @@ func (exitStatus) Error() string { return "the command failed" }
 
 func newExecCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
-	var index int
 	cmd := &cobra.Command{
 		Use:   "exec SERVICE[@NODE] [-- COMMAND [ARGUMENT...]]",
 		Short: "Run a command with a service's user and environment",
 		Long: "Run a command on a node that runs the service, wherever that is: as its user, in its working directory, with its\n" +
 			"environment. Input, output and the exit code are passed on, and so is your terminal.\n\n" +
 			"Without a command you get a shell, or for a database its client: psql, mariadb, sqlite3 or redis-cli. Other tools\n" +
-			"find the database, too: pg_dump needs no arguments. No command runs as root, unless the node allows that.\n\n" +
+			"find the database, too: pg_dump needs no arguments. No command runs as the machine's root, unless the node allows that.\n\n" +
 			"If the service stops, the command is stopped, too.",
-		Example:           "  isonomia exec web\n  isonomia exec db -- pg_dump > db.sql\n  isonomia exec web@n2 -- env\n  isonomia exec db -- cat notes.txt > notes.txt",
+		Example:           "  isonomia exec web\n  isonomia exec db -- pg_dump > db.sql\n  isonomia exec web@n2 -- env\n  isonomia exec --user root web -- apk add curl",
 		Args:              between(1, -1),
 		ValidArgsFunction: oneArgument(completeServices(c)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Service, req.Node, _ = strings.Cut(args[0], "@")
 			req.Command = args[1:]
-			if cmd.Flags().Changed("index") {
-				req.Index = &index
-			}
+			req.Index = indexOf(cmd)
 			return c.execSurely(cmd, req)
 		},
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().IntVar(&index, "index", 0, "with per_node: the instance with this `NUMBER`")
+	instanceFlags(cmd, &req.User)
 	return cmd
 }
 
-// execSurely checks that the system is unambiguous, and then calls passExit.
-func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
+// instanceFlags adds the flags of the commands that work inside an instance.
+func instanceFlags(cmd *cobra.Command, user *string) {
+	cmd.Flags().Int("index", 0, "with per_node: the instance with this `NUMBER`")
+	cmd.Flags().StringVarP(user, "user", "u", "", "act as this `USER[:GROUP]`; outside a container, the node must allow root")
+}
+
+// indexOf returns the value of --index; nil if it is not given.
+func indexOf(cmd *cobra.Command) *int {
+	if index, err := cmd.Flags().GetInt("index"); err == nil && cmd.Flags().Changed("index") {
+		return &index
+	}
+	return nil
+}
+
+// clientFor returns the client, once it is clear which system's service is meant.
+func (c *console) clientFor(cmd *cobra.Command, service string) (*api.Client, error) {
 	client, err := c.client()
+	if err != nil {
+		return nil, err
+	}
+	return client, c.sureOfSystem(cmd.Context(), cmd, client, []string{service})
+}
+
+// execSurely checks that the system is unambiguous, and then runs the command.
+func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
+	client, err := c.clientFor(cmd, req.Service)
 	if err != nil {
 		return err
 	}
-	if err := c.sureOfSystem(cmd.Context(), cmd, client, []string{req.Service}); err != nil {
-		return err
-	}
-	return c.passExit(cmd.Context(), client, req)
+	return c.attach(&req, func(streams api.ExecStreams) (int, error) { return client.Exec(cmd.Context(), req, streams) })
 }
 
-// passExit calls exec, and returns a non-zero exit code as an exitStatus.
-func (c *console) passExit(ctx context.Context, client *api.Client, req api.ExecRequest) error {
-	code, err := c.exec(ctx, client, req)
-	if err == nil && code != 0 {
-		err = exitStatus(code)
-	}
-	return err
-}
-
-// exec runs a remote command with the streams of this process. If they are a terminal, the command gets a terminal, too.
-func (c *console) exec(ctx context.Context, client *api.Client, req api.ExecRequest) (int, error) {
+// attach runs a remote command with the streams of this process. If they are a terminal, req asks for one, too. A non-zero
+// exit code is returned as an exitStatus.
+func (c *console) attach(req *api.ExecRequest, run func(api.ExecStreams) (int, error)) error {
 	streams := api.ExecStreams{In: c.in, Out: c.out, Errors: c.err}
 	if c.canAsk && c.live {
 		in := int(os.Stdin.Fd())
 		before, err := term.MakeRaw(in)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		defer func() { _ = term.Restore(in, before) }()
 		size := func() api.TerminalSize {
@@ -95,5 +103,9 @@ func (c *console) exec(ctx context.Context, client *api.Client, req api.ExecRequ
 		}(now)
 		streams.Sizes = sizes
 	}
-	return client.Exec(ctx, req, streams)
+	code, err := run(streams)
+	if err == nil && code != 0 {
+		err = exitStatus(code)
+	}
+	return err
 }

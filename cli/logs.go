@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,12 +32,12 @@ func newLogsCommand(c *console) *cobra.Command {
 	query := api.LogQuery{}
 	var since, until string
 	cmd := &cobra.Command{
-		Use:   "logs SERVICE",
-		Short: "Show the output of a service, from all nodes, in order of time",
-		Example: "  isonomia logs web\n  isonomia logs -f --tail 10 web\n  isonomia logs --since 15m --on n2 web\n" +
+		Use:   "logs [SERVICE...]",
+		Short: "Show the output of all or some services, in order of time",
+		Example: "  isonomia logs\n  isonomia logs -f --tail 10 web db\n  isonomia logs --since 15m --on n2 web\n" +
 			"  isonomia logs --grep 'error|panic' web\n  isonomia logs --json web | jq -r .text",
-		Args:              exactlyOne,
-		ValidArgsFunction: oneArgument(completeServices(c)),
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
 			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
@@ -45,7 +46,10 @@ func newLogsCommand(c *console) *cobra.Command {
 			if query.Until, err = parseTimeFlag("--until", until, c.now()); err != nil {
 				return err
 			}
-			query.Service = args[0]
+			if slices.Contains(args, "") { // an unset variable of a script
+				return usagef("leave it out for all services", "the name of a service is empty")
+			}
+			query.Service = strings.Join(args, ",")
 			return showLogs(cmd.Context(), c, query)
 		},
 	}
@@ -94,8 +98,9 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 	}
 	// A misspelt name would otherwise look like a silent service. A service that is gone may still have logs, so only a
 	// name that looks like another one is refused.
-	if status, err := client.Status(ctx, query.System, false); err == nil && !(status.Stale && status.Leader == "") && nearest(query.Service, serviceNames(status)) != "" {
-		if err := knownServices(status, []string{query.Service}); err != nil {
+	if status, err := client.Status(ctx, query.System, false); err == nil && !(status.Stale && status.Leader == "") {
+		suspects := slices.DeleteFunc(strings.Split(query.Service, ","), func(name string) bool { return nearest(name, serviceNames(status)) == "" })
+		if err := knownServices(status, suspects); err != nil {
 			return err
 		}
 	}

@@ -60,6 +60,7 @@ func asksForJSON(args []string) bool {
 }
 
 const (
+	groupDaily   = "daily"
 	groupCluster = "cluster"
 	groupDeploy  = "deploy"
 	groupState   = "state"
@@ -95,16 +96,18 @@ func newRootCommand(c *console) *cobra.Command {
 	flags.BoolVar(&c.json, "json", c.json, "print JSON to stdout, errors included")
 	_ = root.MarkPersistentFlagFilename("node")
 	root.AddGroup(
+		&cobra.Group{ID: groupDaily, Title: "Every day:"},
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 		&cobra.Group{ID: groupDeploy, Title: "Deployment:"},
 		&cobra.Group{ID: groupState, Title: "Data of services:"},
 		&cobra.Group{ID: groupLook, Title: "Inspection:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
+	addGroup(root, groupDaily, newDeployCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newPortForwardCommand(c), newRestartCommand(c), newRollbackCommand(c), secrets.Command(c.forSecrets()))
 	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), newContextCommand(c), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
-	addGroup(root, groupDeploy, newInitCommand(c), newPlanCommand(c), newDeployCommand(c), newUndeployCommand(c), newRollbackCommand(c), newAbortCommand(c), newRestartCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newRunCommand(c), newExecCommand(c), modules.Command(c.forModules()), secrets.Command(c.forSecrets()))
+	addGroup(root, groupDeploy, newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), modules.Command(c.forModules()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newPromoteCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
-	addGroup(root, groupLook, newStatusCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
+	addGroup(root, groupLook, newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newImportCommand(c), newVersionCommand(c), newCompletionCommand())
 	root.AddCommand(append(agentHelpers(), newManualCommand())...)
 	root.SetHelpCommand(newHelpCommand())

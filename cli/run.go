@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,18 +19,78 @@ const runKind = api.KindRun
 
 func newRunCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: runKind}
-	return op.adjustment(&cobra.Command{
-		Use:   "run JOB [-- ARGUMENT...]",
-		Short: "Run a job now, and show its output",
+	var req api.OneOffRequest
+	cmd := op.adjustment(&cobra.Command{
+		Use:   "run JOB [-- ARGUMENT...] | SERVICE[@NODE] -- COMMAND...",
+		Short: "Run a job, or a command in a fresh instance of a service",
 		Long: "Run a deployed job now, whether it has a schedule or not, and show its output while it runs. The arguments are added to its\n" +
-			"command, for this run only. The job's exit code becomes that of this command.\n\n" +
-			"Ctrl-C ends only the waiting: the job goes on.",
-		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01",
+			"command, for this run only. Ctrl-C ends only the waiting: the job goes on.\n\n" +
+			"For another service, run a command in a fresh instance, even if the service is stopped or keeps crashing. That has the service's\n" +
+			"image, entry point, environment and data, but gets no clients. It has your input and terminal, and ends with this command.\n\n" +
+			"The program's exit code becomes that of this command.",
+		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01\n  isonomia run web -- ./manage.py createsuperuser",
 		Args:    between(1, -1),
 	}, func(args []string) error {
 		op.req.Services, op.req.Args = args[:1], args[1:]
 		return nil
 	})
+	runJob := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		req.Service, req.Node, _ = strings.Cut(args[0], "@")
+		req.System, req.Index, req.Command = op.req.System, indexOf(cmd), args[1:]
+		plan, err := c.planOneOff(cmd, req)
+		if err != nil {
+			return err
+		}
+		if !plan.Job {
+			return op.runOneOff(cmd, req, plan)
+		}
+		if err := refuseFlags(cmd, "a command in a service", "user", "index", "no-entrypoint"); err != nil {
+			return err
+		}
+		return runJob(cmd, args)
+	}
+	instanceFlags(cmd, &req.User)
+	cmd.Flags().BoolVar(&req.NoEntrypoint, "no-entrypoint", false, "do not pass the command to the image's entry point")
+	return cmd
+}
+
+// planOneOff takes for a job whatever cannot be a one-off, so that it gets a job's errors.
+func (c *console) planOneOff(cmd *cobra.Command, req api.OneOffRequest) (api.OneOffPlan, error) {
+	if len(req.Command) == 0 {
+		return api.OneOffPlan{Job: true}, nil
+	}
+	client, err := c.clientFor(cmd, req.Service)
+	if err != nil {
+		return api.OneOffPlan{}, err
+	}
+	plan, err := client.PlanOneOff(cmd.Context(), req)
+	if api.CodeOf(err) == api.CodeNotFound && req.Node == "" { // also the answer of an earlier release
+		return api.OneOffPlan{Job: true}, nil
+	}
+	return plan, err
+}
+
+func (op *operation) runOneOff(cmd *cobra.Command, req api.OneOffRequest, plan api.OneOffPlan) error {
+	switch err := refuseFlags(cmd, "jobs", "no-wait", "timeout", "why"); {
+	case err != nil:
+		return err
+	case op.dryRun && op.json:
+		return op.printJSON(plan)
+	case op.dryRun:
+		op.sayf("The command would run on %s.", oneLine(plan.Node))
+		return nil
+	}
+	return op.attach(&req.ExecRequest, func(streams api.ExecStreams) (int, error) {
+		return op.connected.API.RunOneOff(cmd.Context(), req, streams)
+	})
+}
+
+func refuseFlags(cmd *cobra.Command, onlyFor string, names ...string) error {
+	if i := slices.IndexFunc(names, cmd.Flags().Changed); i >= 0 {
+		return usagef("see "+cmd.CommandPath()+" --help", "--%s is only for %s", names[i], onlyFor)
+	}
+	return nil
 }
 
 // followJob shows the output of a job until its run ends.

@@ -27,10 +27,10 @@ type effect struct {
 func effectOf(cmd *cobra.Command) effect {
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
 	case "status", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
-		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "module shell", "drill",
+		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
 		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve":
 		return effect{}
-	case "secret set":
+	case "secret set", "secret import":
 		return effect{onSecret: true}
 	case "secret remove":
 		return effect{onSecret: true, destructive: true}
@@ -168,16 +168,26 @@ func (c *console) defaultInUse(cmd *cobra.Command, args []string, here string) (
 	switch onSecret := effectOf(cmd).onSecret; {
 	case onSecret && !deployed:
 		all, err := client.Secrets(ctx, api.DefaultSystem)
-		return slices.ContainsFunc(all, func(s api.Secret) bool { return s.Name == args[0] }), err
+		return slices.ContainsFunc(all, func(s api.Secret) bool { return cmd.Name() == "import" || s.Name == args[0] }), err
 	case !deployed || len(args) == 0 || cmd.Parent().Name() == "secret":
 		return deployed, nil
 	}
-	service, _, _ := strings.Cut(args[0], "@")
+	service := serviceOf(cmd, args)
 	if slices.Contains(serviceNames(status), service) {
 		return true, nil
 	}
 	status, _ = client.Status(ctx, here, false) // without an answer, the target stays
 	return !slices.Contains(serviceNames(status), service), nil
+}
+
+// serviceOf returns the service that a command's arguments name first.
+func serviceOf(cmd *cobra.Command, args []string) string {
+	if req := new(api.CopyRequest); cmd.Name() == "cp" {
+		_, _ = parseCopy(req, args[0], args[1]) // the command reports that
+		return req.Service
+	}
+	service, _, _ := strings.Cut(args[0], "@")
+	return service
 }
 
 // completeInSystem has a completion look at the system that the command will get at a terminal.

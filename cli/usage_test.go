@@ -49,6 +49,10 @@ func TestHelpNamesAllCommands(t *testing.T) {
 	got.want(t, 0)
 	wantContains(t, got.out, "agent", "dev", "token", "members", "plan", "deploy", "undeploy", "status", "history", "rollback",
 		"abort", "ports", "logs", "events", "version", "completion")
+	_, rest, _ := strings.Cut(got.out, "Every day:\n")
+	if daily, _, _ := strings.Cut(rest, "\nCluster:"); strings.Count(daily, "\n") != 10 {
+		t.Errorf("help does not begin with ten commands:\n%s", got.out)
+	}
 	if strings.Contains(got.out, "\n  keeper ") {
 		t.Error("help shows the hidden command")
 	}
@@ -69,7 +73,11 @@ func TestWrongUsage(t *testing.T) {
 		{"status x", "takes no argument", "usage: isonomia status"},
 		{"deploy a b --yes", "takes one argument, got 2", "usage: isonomia deploy [DIR]"},
 		{"token revoke", "exactly one argument", "usage: isonomia token revoke ID"},
-		{"logs", "exactly one argument", "usage: isonomia logs SERVICE"},
+		{"cp a b", "one side must be SERVICE:PATH", "./a:b"},
+		{"cp web:a db:b", "one side must be SERVICE:PATH", "./a:b"},
+		{"port-forward db 70000:80", "is not [LOCAL:]PORT", "8080:80"},
+		{"port-forward db 80:", "is not [LOCAL:]PORT", "8080:80"},
+		{"run migrate --user root", "only for a command in a service", "run --help"},
 		{"logs web --since yesterday", "neither a duration nor a time", "--since 15m"},
 		{"token create --uses 0", "must be positive", "--uses 3"},
 		{"deploy", "no terminal to ask on", "--yes"},
@@ -178,7 +186,7 @@ func TestCompletionAsksTheNode(t *testing.T) {
 		"logs |":                {"staff", "web"},
 		"undeploy |":            {"staff", "web"},
 		"undeploy web |":        {"staff"},
-		"logs web |":            {},
+		"logs web |":            {"staff"},
 		"logs --on |":           {"n1", "n2"},
 		"rollback --to |":       {"4\trollback, running", "3\tdeploy, settled"},
 		"token revoke |":        {"abc"},

@@ -41,10 +41,10 @@ func Command(c Console) *cobra.Command {
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret list",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &api.Error{Code: api.CodeUsage, Message: "secret needs one of set, list, show, history and remove", Hint: "see isonomia secret --help"}
+			return &api.Error{Code: api.CodeUsage, Message: "secret needs one of set, import, list, show, history and remove", Hint: "see isonomia secret --help"}
 		},
 	}
-	cmd.AddCommand(set(c), list(c), show(c), history(c), remove(c))
+	cmd.AddCommand(set(c), importFile(c), list(c), show(c), history(c), remove(c))
 	return cmd
 }
 

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// standardStream is the path for a tar archive on standard input or output.
+const standardStream = "-"
+
+func newCopyCommand(c *console) *cobra.Command {
+	var req api.CopyRequest
+	cmd := &cobra.Command{
+		Use:   "cp SOURCE DESTINATION",
+		Short: "Copy files between this machine and a service",
+		Long: "Copy a file or a directory to or from a running service. One side is SERVICE[@NODE]:PATH. That path is absolute, below the\n" +
+			"service's working directory, or below ~, its home. The other side is a path on this machine, or - for a tar archive.\n\n" +
+			"If the destination is a directory, the source goes into it; DIR/. copies only the contents. Links in a directory are copied as\n" +
+			"links. Files are read and written as the service's user. What is outside its volumes and state is lost at its next start.",
+		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t",
+		Args:    between(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			local, err := parseCopy(&req, args[0], args[1])
+			if err != nil {
+				return err
+			}
+			client, err := c.clientFor(cmd, req.Service)
+			if err != nil {
+				return err
+			}
+			switch req.Index = indexOf(cmd); {
+			case local == standardStream && req.Upload:
+				err = client.Copy(cmd.Context(), req, c.in, io.Discard, c.note)
+			case local == standardStream && c.live:
+				return usagef("redirect the output, or name a path", "a tar archive is not for a terminal")
+			case local == standardStream:
+				return client.Copy(cmd.Context(), req, http.NoBody, c.out, c.note)
+			case req.Upload:
+				err = c.copyTo(cmd.Context(), client, req, local)
+			default:
+				err = c.copyFrom(cmd.Context(), client, req, local)
+			}
+			if err != nil || !c.json {
+				return err
+			}
+			return c.printJSON(map[string]string{"source": args[0], "destination": args[1]})
+		},
+	}
+	systemFlag(cmd, &req.System)
+	instanceFlags(cmd, &req.User)
+	return cmd
+}
+
+// inService splits SERVICE[@NODE]:PATH. A local path may have a colon after a slash, or after the letter of a drive.
+func inService(arg string) (instance, path string, ok bool) {
+	instance, path, ok = strings.Cut(arg, ":")
+	return instance, path, ok && instance != "" && !strings.ContainsAny(instance, `/\`) && filepath.VolumeName(arg) == ""
+}
+
+// parseCopy fills in the service's side of a request, and returns the other.
+func parseCopy(req *api.CopyRequest, source, destination string) (local string, err error) {
+	instance, path, download := inService(source)
+	to, toPath, upload := inService(destination)
+	switch local = destination; {
+	case download == upload || source == "" || destination == "":
+		return "", usagef("for example isonomia cp web:/data/notes.txt . (write ./a:b for a local name with a colon)", "one side must be SERVICE:PATH, and the other a local path")
+	case upload:
+		instance, path, local, req.Top = to, toPath, source, filecopy.NameOf(filepath.ToSlash(source))
+	default:
+		req.Top = filecopy.NameOf(path)
+	}
+	if source == standardStream || download && req.Top == "~" {
+		req.Top = filecopy.Contents
+	}
+	req.Service, req.Node, _ = strings.Cut(instance, "@")
+	req.Path, req.Upload = path, upload
+	return local, nil
+}
+
+func (c *console) copyTo(ctx context.Context, client *api.Client, req api.CopyRequest, source string) error {
+	source, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return err
+	}
+	return piped(func(w io.Writer) error { return filecopy.Pack(w, filecopy.At(source), req.Top, c.note) },
+		func(r io.Reader) error { return client.Copy(ctx, req, r, io.Discard, c.note) })
+}
+
+func (c *console) copyFrom(ctx context.Context, client *api.Client, req api.CopyRequest, destination string) error {
+	to := filecopy.At(destination)
+	if info, err := os.Stat(destination); err == nil && info.IsDir() { // the person has named it, so it may be a link
+		to = filecopy.Below(destination, ".")
+	}
+	return piped(func(w io.Writer) error { return client.Copy(ctx, req, http.NoBody, w, c.note) },
+		func(r io.Reader) error { return filecopy.Unpack(r, to, req.Top, c.note) })
+}
+
+// piped joins a writer to a reader, and returns the error of the one that has failed first. An archive that breaks off between two
+// files looks whole to its reader, so both must succeed.
+func piped(write func(io.Writer) error, read func(io.Reader) error) error {
+	r, w := io.Pipe()
+	defer r.Close()
+	written := make(chan error, 1)
+	go func() {
+		err := write(w)
+		written <- err
+		w.CloseWithError(err)
+	}()
+	err := read(r)
+	if err == nil {
+		_, _ = io.Copy(io.Discard, r) // the end of the archive
+	}
+	select {
+	case first := <-written:
+		return cmp.Or(first, err)
+	default:
+		return err
+	}
+}

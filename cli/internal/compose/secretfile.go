@@ -1,0 +1,64 @@
+package compose
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ParseSecrets reads an env file whose variables become secrets. It refuses one that uses a variable which it does not set: that is
+// mostly a dollar sign in a password, which would be cut short. Errors quote nothing, because even a name may be a stray part of a key.
+func ParseSecrets(raw []byte) (map[string]string, error) {
+	text, err := textfile.Decode(raw)
+	if err == nil {
+		err = textfile.CheckUTF8(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	env, unset, expanded := map[string]string{}, rand.Text(), 0
+	err = dotenv.ParseWithFormat(strings.NewReader(string(text)+"\n"), "", env, func(name string) (string, bool) {
+		value, ok := env[name]
+		if expanded += len(value); !ok || expanded > maxExpanded {
+			return unset, true
+		}
+		return value, true
+	}, "")
+	const remedy = "write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes"
+	switch {
+	case expanded > maxExpanded:
+		return nil, fmt.Errorf("the variables expand to more than %d MiB", maxExpanded>>20)
+	case err != nil && strings.HasPrefix(err.Error(), "line "):
+		return nil, fmt.Errorf("line %d cannot be read: %s", lineIn("", err).Line, remedy)
+	case err != nil:
+		return nil, errors.New("a value cannot be read: " + remedy)
+	}
+	for _, name := range state.SortedKeys(env) {
+		switch value := env[name]; {
+		case strings.Contains(value, unset):
+			return nil, fmt.Errorf("line %d uses a variable that the file does not set: %s", lineThatSets(text, name), remedy)
+		case !state.ValidSecret(name):
+			return nil, fmt.Errorf("line %d: the name of a secret has up to %d letters, digits, hyphens and underscores, and begins with a letter", lineThatSets(text, name), state.MaxNameLength)
+		case len(value) > state.MaxSecret:
+			return nil, fmt.Errorf("line %d: a secret has at most %d KB", lineThatSets(text, name), state.MaxSecret>>10)
+		}
+	}
+	return env, nil
+}
+
+// lineThatSets returns the number of the last line that begins with a name.
+func lineThatSets(text []byte, name string) (number int) {
+	for i, line := range strings.Split(string(text), "\n") {
+		key := strings.TrimPrefix(strings.TrimSpace(line), "export ")
+		if key != "" && strings.TrimSpace(key[:strings.IndexAny(key+"=", "=:")]) == name {
+			number = i + 1
+		}
+	}
+	return number
+}

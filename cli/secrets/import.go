@@ -1,0 +1,88 @@
+package secrets
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func importFile(c Console) *cobra.Command {
+	var req api.SecretsRequest
+	cmd := &cobra.Command{
+		Use:   "import [FILE]",
+		Short: "Set many secrets at once, from an env file",
+		Long: "Set a secret for each NAME=VALUE of an env file, or of standard input. The file is read as Compose reads .env, but without the\n" +
+			"variables of your shell. Empty values are left out, and other secrets stay. A file with a mistake sets nothing. Services restart once.",
+		Example: "  isonomia secret import .env\n  sops -d prod.env | isonomia secret import --system shop",
+		Args: func(cmd *cobra.Command, args []string) error {
+			return c.Exact(min(len(args), 1))(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			text, err := readEnvFile(cmd.InOrStdin(), args)
+			if err == nil {
+				req.Values, err = c.valuesOf(text)
+			}
+			if err != nil {
+				return &api.Error{Code: api.CodeUsage, Message: "no secret was set: " + err.Error()}
+			}
+			client, err := c.Client()
+			if err != nil {
+				return err
+			}
+			done, err := client.SetSecrets(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			return c.Answer(done, func() (text string) {
+				for _, s := range done {
+					text += c.said(s)
+				}
+				return text
+			})
+		},
+	}
+	c.Flag(cmd, &req.System)
+	return cmd
+}
+
+func readEnvFile(from io.Reader, args []string) ([]byte, error) {
+	if len(args) > 0 && args[0] != "-" {
+		f, err := os.Open(args[0])
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		from = f
+	}
+	text, err := io.ReadAll(io.LimitReader(from, maxInput+1))
+	if len(text) > maxInput {
+		return nil, fmt.Errorf("the file has more than %d MiB", maxInput>>20)
+	}
+	return text, err
+}
+
+func (c Console) valuesOf(text []byte) (map[string][]byte, error) {
+	env, err := compose.ParseSecrets(text)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string][]byte{}
+	for _, name := range state.SortedKeys(env) {
+		if env[name] != "" {
+			values[name] = []byte(env[name])
+		} else if c.Note != nil {
+			c.Note(name + " is empty, and is left out")
+		}
+	}
+	if len(values) == 0 {
+		return nil, errors.New("the file has no line NAME=VALUE")
+	}
+	return values, nil
+}
