@@ -34,7 +34,7 @@ func ParseSecrets(raw []byte) (map[string]string, error) {
 	switch {
 	case expanded > maxExpanded:
 		return nil, fmt.Errorf("the variables expand to more than %d MiB", maxExpanded>>20)
-	case err != nil && strings.HasPrefix(err.Error(), "line "):
+	case err != nil && saysLine().MatchString(err.Error()):
 		return nil, fmt.Errorf("line %d cannot be read: %s", lineIn("", err).Line, remedy)
 	case err != nil:
 		return nil, errors.New("a value cannot be read: " + remedy)
