@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -242,6 +243,10 @@ func (n tour) sessions() {
 	}
 	n.must(nil, n.Copy(ctx, api.CopyRequest{Service: "web", Path: "~"}, http.NoBody, io.Discard, func(string) {}))
 	n.ask("POST /v1/port-forward/plan", `{"service": "web"}`)
+	web := n.fsm.State().ServiceInstances(api.DefaultSystem, "web")[0].Spec
+	l, err := net.Listen("tcp", net.JoinHostPort(web.Host, strconv.Itoa(web.Ports["http"]))) // for its program, which only sleeps
+	n.must(nil, err)
+	defer l.Close()
 	conn, err := n.Forward(ctx, api.ForwardRequest{Service: "web"})
 	if n.must(nil, err); err == nil {
 		conn.Close()

@@ -167,7 +167,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgrading(n.postExec),
 		ID: "execAs", Summary: "Run a command in a service as another user",
 		Details: "The same as `exec`, where a node of an earlier release would ignore `user`.",
-		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service", "user"), Answer: sessionFrames,
+		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.planOneOff)),
 		ID: "planRun", Summary: "Show where a one-off command would run",
@@ -176,7 +176,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgrading(n.postOneOff),
 		ID: "run", Summary: "Run a command in a fresh instance of a service",
 		Details: "The frames are those of `exec`.",
-		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service", "command"), Answer: sessionFrames,
+		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgrading(n.postCopy),
 		ID: "copyFiles", Summary: "Copy files to or from a service",
