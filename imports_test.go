@@ -26,7 +26,7 @@ const (
 	nouns       set = "model/state model/budget model/types model/rights model/image model/migration "
 	apiTypes    set = "node/api cli/words "
 	networking  set = "internal/net/... "
-	packing     set = "internal/image/... internal/nix/... internal/upload internal/ignore internal/dumps snapshotstore/tree "
+	packing     set = "internal/image/... internal/nix/... internal/upload internal/ignore internal/dumps internal/filecopy snapshotstore/tree "
 	reports     set = "internal/doctor internal/graph internal/web internal/dashboard "
 	proxy       set = "node/internal/net/proxy node/internal/net/forward node/internal/net/ingress node/internal/net/resolver "
 	engines     set = "activate/postgresql activate/mysql activate/redis activate/sqlite activate/git activate/subversion activate/fileset activate/systemd internal/pgserver "

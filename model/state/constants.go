@@ -86,6 +86,12 @@ const sqlRightsVersion = 7
 // TrialSecretsVersion is the first version of State in which a generation sets and withdraws secrets.
 const TrialSecretsVersion = 15
 
+// ImageServerVersion is the first version of State in which an image can have replicas.
+const ImageServerVersion = 16
+
+// volumeContainer is the container of shared volumes.
+const volumeContainer = "volume"
+
 // DrillVersion is the first version of State that has drills.
 const DrillVersion = 7
 

@@ -8,11 +8,6 @@ import (
 // the volume. A deploy or a rollback from one to the other is a conversion. The new instance copies the stopped data on their
 // node, and the report that makes it active ends the former custody. So there is never a second copy that could be started.
 
-// ImageServerVersion is the first version in which an image can have replicas.
-const ImageServerVersion = 16
-
-const volumeContainer = "volume"
-
 // IsImageServer reports whether the instance is a server with replicas whose programs are in an image.
 func (r InstanceSpec) IsImageServer() bool { return r.Replicates && r.Spec.Launch.Image }
 

@@ -122,9 +122,9 @@ func TestCompressionHoldsNoStreamBack(t *testing.T) {
 	})
 	f.configure(func(p *routing.Path) { p.Compress = true })
 	const accepts, chunked = "Accept-Encoding: gzip", "Transfer-Encoding: chunked"
-	events := must(f.open(head("POST /?text/event-stream", accepts, chunked)).RoundTrip(nil))
+	events := must(f.open(head("POST /?text/event-stream", accepts, chunked)).RoundTrip(nil)) //nolint:bodyclose // it has no end, and the fixture closes its connection
 	equal(t, "the header of a silent stream", events.StatusCode, http.StatusOK)
-	page := must(f.open(head("POST /?text/html", accepts, chunked) + "2\r\nhi\r\n").RoundTrip(nil))
+	page := must(f.open(head("POST /?text/html", accepts, chunked) + "2\r\nhi\r\n").RoundTrip(nil)) //nolint:bodyclose // it has no end, and the fixture closes its connection
 	expect(t, must(gzip.NewReader(page.Body)), "hi")
 	socket := f.open(head("GET /", accepts, "Connection: Upgrade", "Upgrade: websocket") + "hi")
 	equal(t, "an upgrade", socket.answer().status, http.StatusSwitchingProtocols)
