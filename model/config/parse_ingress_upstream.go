@@ -85,10 +85,9 @@ func (r *reader) upstreamTLS(c content, outside bool) *state.UpstreamTLS {
 }
 
 func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardAuth {
-	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); ok {
-		if text == optionOff { // its headers may stay, so that a variable can choose
-			return nil
-		}
+	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); text == optionOff {
+		auth = nil
+	} else if ok {
 		own := p.authServer(located{text, c.has("forward_auth").expr.Range()})
 		if auth != nil {
 			own.Headers = auth.Headers
@@ -100,7 +99,7 @@ func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardA
 		return auth
 	}
 	if auth == nil {
-		p.rep.fail(a.nameAt, "Add forward_auth, or remove it.", "forward_auth_headers needs forward_auth")
+		p.rep.fail(a.nameAt, "Write it beside the forward_auth that names a server.", "forward_auth_headers needs forward_auth")
 		return nil
 	}
 	own := *auth

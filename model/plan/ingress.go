@@ -78,6 +78,7 @@ func (c *composer) checkIngresses() {
 			return
 		}
 		c.checkUpstreams(in)
+		c.checkFileRoots(in)
 		for _, name := range in.Nodes {
 			if !slices.Contains(members, name) && !c.hopeless() {
 				c.fail(in.Range, fmt.Sprintf("ingress %s names node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
@@ -107,6 +108,26 @@ func (c *composer) checkUpstreams(in config.Ingress) {
 					return
 				}
 			}
+		}
+	}
+}
+
+// checkFileRoots refuses a new directory in a new version of a package. Until that has arrived, a node would serve the same
+// directory of the old version, which may never have been public.
+func (c *composer) checkFileRoots(in config.Ingress) {
+	for _, p := range in.Paths {
+		if p.Files == nil || len(p.Backends) == 0 {
+			continue
+		}
+		name := p.Backends[0].Service
+		old, deployed := wantedOf(c.in.State, c.in.System, name)
+		covers := func(o state.IngressPath) bool {
+			return o.Files != nil && len(o.Backends) > 0 && o.Backends[0].Service == name && (o.Files.Root == "." || strings.HasPrefix(p.Files.Root+"/", o.Files.Root+"/"))
+		}
+		wasPublic := slices.ContainsFunc(c.in.State.Systems.At(c.in.System).WantedIngresses(), func(o state.Ingress) bool { return slices.ContainsFunc(o.Paths, covers) })
+		if deployed && !wasPublic && !slices.Contains(SortedValues(c.in.Packages), old.Spec.Package) {
+			c.fail(in.Range, fmt.Sprintf("ingress %s publishes more of the package %s, which changes too: its old files could be seen meanwhile", in.Name(), name),
+				"Deploy the package first, or give it another name.")
 		}
 	}
 }

@@ -220,3 +220,20 @@ func TestIngressLoginDoesNotWaitForTheVersionThatItGuards(t *testing.T) {
 		t.Error("the site is open while the deployment runs")
 	}
 }
+
+func TestIngressShowsNoOldFilesThatWerePrivate(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	compose := func(files, tree string) (plan.Manifest, config.Diagnostics) {
+		text := fmt.Sprintf("service \"assets\" {\n type = \"package\"\n package = \"./a\"\n}\ningress \"a.example.org\" { files = %q }\n", files)
+		return plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: map[string]string{"assets": tree}}.Run()
+	}
+	first, _ := compose("assets/dist", "old")
+	c.Must(plan.Diff(c.S, "default", first).Commands(plan.Draft{ID: "first", Kind: state.KindDeploy})...)
+	for change, refused := range map[[2]string]bool{{"assets", "new"}: true, {"assets", "old"}: false, {"assets/dist", "new"}: false} {
+		if _, diags := compose(change[0], change[1]); diags.HasErrors() != refused {
+			t.Error(change, diags)
+		}
+	}
+}

@@ -116,7 +116,7 @@ func authHeaders(sys state.System) (names []string) {
 	for _, in := range sys.AllIngresses() {
 		for _, p := range in.Paths {
 			if p.Auth != nil {
-				names = append(names, p.Auth.Headers...)
+				names = append(append(names, p.Auth.Headers...), "Remote-User") // with any name, all sites drop the usual ones too
 			}
 		}
 	}

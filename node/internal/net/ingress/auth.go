@@ -126,8 +126,10 @@ func (q question) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.identity == nil {
 		x.identity = http.Header{}
 	}
-	for _, name := range q.auth.Headers {
-		x.identity[name] = response.Header[name]
+	if own := x.match.rule; own == nil || own.Auth == nil || reflect.DeepEqual(own.Auth, q.auth) { // another path's server has other users
+		for _, name := range q.auth.Headers {
+			x.identity[name] = response.Header[name]
+		}
 	}
 	x.cookies = append(x.cookies, response.Header["Set-Cookie"]...) // it may have renewed the session
 	return nil, errAdmitted

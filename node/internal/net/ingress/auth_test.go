@@ -54,6 +54,20 @@ func TestForwardAuth(t *testing.T) {
 	mentionsAll(t, a.body, "GET shop.test/verify?v=1", "X-Forwarded-Method: DELETE", "X-Forwarded-Uri: /a?b", "X-Forwarded-Host: shop.test\r", "!own")
 }
 
+func TestOnlyAPathsOwnLoginNamesTheVisitor(t *testing.T) {
+	t.Parallel()
+	f := start(t, describes)
+	f.guard()
+	f.lead("partners", newInstance(t, "b", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-User", "admin") }).Upstream)
+	f.publish(func(s *routing.Site) {
+		s.Paths = []routing.Path{to("/partners", "web"), to("/", "web")}
+		for i, login := range []string{"partners", "login"} {
+			s.Paths[i].Auth = &state.ForwardAuth{Service: login, URI: "/", Headers: []string{"X-User"}}
+		}
+	})
+	mentionsAll(t, f.ask("GET //partners/x", "Authorization: 200").body, "X-User: ann", "!admin")
+}
+
 func TestForwardAuthFailsClosed(t *testing.T) {
 	t.Parallel()
 	var reached atomic.Int32

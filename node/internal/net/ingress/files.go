@@ -9,6 +9,8 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +44,9 @@ func (x *exchange) serveFile(r *rule) *refusal {
 		return errNoFile
 	}
 	defer file.Close()
+	if (isIndex || path.Base(name) == indexFile) && x.evadesGuard(r, isIndex) {
+		return errNoFile
+	}
 	if isIndex && !r.Exact && !strings.HasSuffix(x.entry.Path, "/") { // its relative links need the slash
 		x.redirect(http.StatusTemporaryRedirect, x.entry.Path+"/")
 		return nil
@@ -55,6 +60,23 @@ func (x *exchange) serveFile(r *rule) *refusal {
 	h.Set("Cache-Control", "no-cache")
 	x.respond(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })
 	return nil
+}
+
+// evadesGuard reports whether an index page has another path, with a guard that the request has not passed.
+func (x *exchange) evadesGuard(served *rule, byDirectory bool) bool {
+	dir := strings.TrimSuffix(x.entry.Path, "/")
+	if !byDirectory {
+		dir = dir[:max(0, strings.LastIndexByte(dir, '/'))]
+	}
+	unpassed := func(r *rule) bool {
+		same := reflect.DeepEqual(r.Auth, served.Auth) && reflect.DeepEqual(r.Users, served.Users) && slices.Equal(r.Allow, served.Allow)
+		namesPage := r.Exact || path.Base(r.Prefix) == indexFile
+		return namesPage && r.Files != nil && (r.Auth != nil || len(r.Users)+len(r.Allow) > 0) && !same && !slices.Contains(x.match.guards, r)
+	}
+	return slices.ContainsFunc([]string{cmp.Or(dir, "/"), dir + "/", dir + "/" + indexFile}, func(other string) bool {
+		m, _ := x.site.match(other)
+		return slices.ContainsFunc(m.guards, unpassed)
+	})
 }
 
 // fileName returns the name that a request's path has below a prefix; "." for the prefix itself. It is not ok for hidden files, or

@@ -52,6 +52,15 @@ func TestStaticFiles(t *testing.T) {
 	equal(t, "changed", f.ask("GET /", cached).body, "v2/www/index.html")
 	serve()
 	equal(t, "without the package", f.ask("GET /").status, 503)
+
+	for guarded, other := range map[string]string{"/docs/": "/docs/index.html", "/docs/index.html": "/docs/"} {
+		f.publish(func(s *routing.Site) {
+			open := routing.Path{Prefix: "/", Files: &state.IngressFiles{At: "/", Root: "www"}, Packages: []string{"v1"}}
+			s.Paths = []routing.Path{open, open}
+			s.Paths[0].Prefix, s.Paths[0].Exact, s.Paths[0].Users = guarded, true, routing.Users{"ann": nil}
+		})
+		equal(t, guarded, fmt.Sprint(f.ask("GET "+guarded).status, f.ask("GET "+other).status, f.ask("GET /").status), "401 404 200")
+	}
 }
 
 func FuzzFileName(f *testing.F) {
