@@ -99,7 +99,7 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 	// A misspelt name would otherwise look like a silent service. A service that is gone may still have logs, so only a
 	// name that looks like another one is refused.
 	if status, err := client.Status(ctx, query.System, false); err == nil && !(status.Stale && status.Leader == "") {
-		suspects := slices.DeleteFunc(strings.Split(query.Service, ","), func(name string) bool { return nearest(name, serviceNames(status)) == "" })
+		suspects := slices.DeleteFunc(strings.Split(query.Service, ","), func(name string) bool { return name == "" || nearest(name, serviceNames(status)) == "" })
 		if err := knownServices(status, suspects); err != nil {
 			return err
 		}

@@ -122,6 +122,7 @@ func (db imageDatabase) isDatabase(p volumeProject) {
 	deployed(p.T, p.cli("snapshot", db.state))
 	says(p.T, db.deploy(p, "unfit", 2), ExitRolledBack, "cannot open its data")
 	p.prints("db", "cat /tmp/same-start; "+db.read, "migrated")
+	deployed(p.T, p.cli("run", "db", "--", "cat", "/tmp/same-start")) // a fresh instance could start a second server
 	if r := cli(p.T, p.node, "check", "--restore"); r.Code != 0 || strings.Contains(p.cli("events").Stdout, "only as files") {
 		p.Fatalf("whole data: %s%s\n%s", r.Stdout, r.Stderr, p.cli("events").Stdout)
 	}

@@ -230,6 +230,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if r.ServedIn != 0 && reconcile.StaysDown(r.InstanceSpec, i.own.process(r.Key)) {
 		return nil // its node was only out of reach
 	}
+	if takesOver := r.Exclusive && r.Phase == state.Starting && r.OnDemand == nil; takesOver { // a repair by hand must have ended first
+		i.oneOffs.exclude(r.System, r.Service)()
+	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	if r.IsJob() { // a run that was begun is waited for, and never begun again
 		switch last, runs := i.own.lastAttempt(r.Key); {

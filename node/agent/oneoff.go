@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -49,6 +51,9 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // only then does the node keep a lease
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
+	if r.Exclusive && !in.Exclusive {
+		go a.endWhenOffline(ctx, end)
+	}
 	o := &oneOff{start: i.oneOffs.programs.StartID(in), writes: filesOf(s, r), end: end, gone: make(chan struct{})}
 	unlock := a.paused.Lock(r.Key) // a snapshot that is under way would not pause it
 	if err := i.oneOffs.add(o); err != nil {
@@ -66,6 +71,20 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 		err = run(ctx, started)
 	}
 	return cmp.Or(context.Cause(ctx), err)
+}
+
+// endWhenOffline stands in for a lease: another node may take the service over.
+func (a *Agent) endWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
+	for ctx.Err() == nil && !a.isOffline() {
+		wait.For(ctx, time.Second)
+	}
+	end(&api.Error{Code: api.CodeNoQuorum, Message: "the command was ended, because its node cannot reach the cluster", Hint: "See isonomia members."})
+}
+
+// ServesDatabase reports whether a database server from r's image runs on its data. A second one would not notice it, and damage them.
+func (a *Agent) ServesDatabase(r state.Instance) bool {
+	_, is := a.instances.databaseOf(a.cfg.Replica.State(), r.InstanceSpec)
+	return is && r.Phase.Alive()
 }
 
 func (i *instances) sweepOnce(ctx context.Context) {

@@ -112,7 +112,7 @@ func nodesFor(s *state.State, self, own, platform string) (able []string, err er
 }
 
 // rank returns the nodes to try, in order. Managers come first, for only their builds are recorded; of them, those that can
-// run the service. Workers are less trusted, so they build nothing that one of these managers could run.
+// run the service. Workers are less trusted, so beside these managers they build only what is pinned to them.
 func rank(s *state.State, self string, nodes, pinned, lacking []string) []string {
 	var managers, workers struct{ fit, unfit []string }
 	for _, id := range nodes {
@@ -129,6 +129,8 @@ func rank(s *state.State, self string, nodes, pinned, lacking []string) []string
 	switch {
 	case len(managers.fit) > 0:
 		return slices.Concat(managers.fit, managers.unfit)
+	case len(managers.unfit) > 0 && len(pinned) == 0: // a constraint may keep the service off a worker
+		return managers.unfit
 	case len(managers.unfit) > 0:
 		return slices.Concat(managers.unfit, workers.fit)
 	}

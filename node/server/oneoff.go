@@ -33,7 +33,7 @@ func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneO
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
 	case inst.Node != n.id.ID:
 		return n.passOn(w, r, callOneOff, inst, body)
-	case !types.Runs(inst.Spec.Type):
+	case !types.Runs(inst.Spec.Type) || n.cfg.Agent.ServesDatabase(inst):
 		return n.execHere(w, r, inst, req.ExecRequest)
 	}
 	n.tellSession(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 )
@@ -38,7 +39,8 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	u, err := planChange(s, req, schemas)
-	if errors.As(err, new(composeError)) { // somebody may just have installed what was missing
+	byWorker := access.Node(ctx) != "" && s.Nodes.At(access.Node(ctx)).Role() == state.RoleWorker
+	if errors.As(err, new(composeError)) && !byWorker { // somebody may just have installed what was missing
 		n.probeNodes(ctx, s)
 		if newer, readErr := n.readForPlan(ctx); readErr == nil && !sameAttributes(s, newer) {
 			s = withNewSecrets(newer, systemOf(req.System), req.NewSecrets)
