@@ -107,7 +107,8 @@ func unequalNodes(t *testing.T, n1, n2, worker *Node) {
 	}
 	install(worker, "packer9", "3")
 	says(t, build("packer9", "", ""), ExitFailed, "n1 lacks packer9, n2 lacks packer9", "--install PACKAGE n1")
-	says(t, build("packer9", `requires = ["packer9"]`, ""), 0, "n3 has version")
+	says(t, build("packer9", `requires = ["packer9"]`, ""), ExitFailed, "n1 lacks packer9") // a worker's own word does not count
+	says(t, build("packer9", "", `distribution { pin = { once = ["n3"] } }`), 0, "n3 has version")
 	install(n2, "packer9", "2")
 	says(t, build("packer9", "", ""), 0, "n2 has version")
 	install(n1, "packer9", "1")
