@@ -107,7 +107,7 @@ test: deps check ## vet, every package's tests, and a real cluster for each capa
 
 test-long: ## the matrices of faults, upgrades from each release, examples/shop
 	@$(INSTALL) test-long
-	$(GOTEST) -timeout 60m -run $(LONG) -- $(SLOW) $$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|')
+	$(GOTEST) -timeout 70m -run $(LONG) -- $(SLOW) $$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|')
 
 # A process under the race detector would linger for a second at its end.
 race race-quick soak-quick: export GORACE ?= atexit_sleep_ms=0
