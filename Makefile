@@ -96,7 +96,7 @@ deps: ## install what make test needs and this machine lacks
 dashboard-tools s3-servers caddy docker-compose:
 	@$(INSTALL) $@
 
-# docs/TESTING.md explains the tiers.
+# docs/internals/TESTING.md explains the tiers.
 LONG := '_Long$$'
 # These packages take longest, so they begin first.
 SLOW := ./raftfsm ./activate/mysql ./node ./activate/postgresql
@@ -141,7 +141,7 @@ machines: soak-machines ## three systemd machines over SSH: node add and its fau
 compose-apps: soak-docker ## three Compose applications move in from Docker; then an update, drains, power cuts and a recovery
 h2spec: soak-h2spec ## check the HTTP/2 of the ingress with h2spec
 
-# The servers beside Debian's that docs/DATABASES.md calls tested, as module:conda-forge packages.
+# The servers beside Debian's that docs/guides/DATABASES.md calls tested, as module:conda-forge packages.
 SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgresql=18 \
   mysql:mysql-server=8.0,mysql-client=8.0 mysql:mysql-server=8.4,mysql-client=8.4 mysql:mysql-server=9,mysql-client=9 \
   redis:redis-server=8 redis:valkey-server=9

@@ -19,7 +19,7 @@ func newBackupCommand(c *console) *cobra.Command {
 		Use:   "backup",
 		Short: "Back up the cluster to places outside of it",
 		Long: "A remote is an S3 bucket, an SFTP server or a directory. Once there is one, the cluster backs itself up there: its\n" +
-			"deployments, secrets, packages and all managed state, encrypted. See docs/BACKUP.md.",
+			"deployments, secrets, packages and all managed state, encrypted. See docs/guides/BACKUP.md.",
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup run\n  isonomia backup status",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -54,10 +54,10 @@ func TestDocsModels(t *testing.T) {
 	}
 }
 
-// TestTypesAreDocumented compares the table of docs/TYPES.md with that of the types: their settings and outputs.
+// TestTypesAreDocumented compares the table of docs/reference/TYPES.md with that of the types: their settings and outputs.
 func TestTypesAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join("..", "docs", "TYPES.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "reference", "TYPES.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestTypesAreDocumented(t *testing.T) {
 	for _, name := range types.Names() {
 		typ := types.Of(name)
 		if got, want := rows[name], fmt.Sprint([2][]string{typ.SettingNames(), typ.OutputNames()}); got != want {
-			t.Errorf("type %s has the settings and outputs %s, and docs/TYPES.md says %s", name, want, got)
+			t.Errorf("type %s has the settings and outputs %s, and docs/reference/TYPES.md says %s", name, want, got)
 		}
 	}
 }
@@ -151,7 +151,7 @@ func wellFormed(args []string) error {
 	return nil
 }
 
-// TestDocsCommandTable holds the table of docs/COMMANDS.md against the commands that there are; -update writes it.
+// TestDocsCommandTable holds the table of docs/reference/COMMANDS.md against the commands that there are; -update writes it.
 func TestDocsCommandTable(t *testing.T) {
 	t.Parallel()
 	var want strings.Builder
@@ -169,7 +169,7 @@ func TestDocsCommandTable(t *testing.T) {
 			})
 		}
 	}
-	const page, head = "../docs/COMMANDS.md", "| command | what it does |\n|---|---|\n"
+	const page, head = "../docs/reference/COMMANDS.md", "| command | what it does |\n|---|---|\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

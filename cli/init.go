@@ -50,7 +50,7 @@ func (f *initFlags) register(cmd *cobra.Command) {
 func (f *initFlags) complete(cmd *cobra.Command) error {
 	switch f.Database = f.database != ""; {
 	case f.Database && f.database != "postgresql" && f.database != "postgres":
-		return usagef("use postgresql; docs/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
+		return usagef("use postgresql; docs/guides/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
 	case !f.Database && cmd.Flags().Changed("replicas"):
 		return usagef("add --database postgresql; for more instances of the program, see instances in the model", "--replicas are those of a database")
 	case !f.Database:
@@ -138,7 +138,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 func (c *console) initCompose(dir, file string, asked scaffold.Options) (initResult, error) {
 	const instead = "If that file is only for development, add --no-compose."
 	if asked != (scaffold.Options{}) {
-		return initResult{}, usagef("Write it there, as in x-isonomia: {ingress: HOST} on a service: see docs/COMPOSE.md. "+instead,
+		return initResult{}, usagef("Write it there, as in x-isonomia: {ingress: HOST} on a service: see docs/reference/COMPOSE.md. "+instead,
 			"%s describes this project, so there is no model to add that to", file)
 	}
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}

@@ -25,10 +25,10 @@ func newRecoverCommand(c *console) *cobra.Command {
 			"while any node has a leader, or while a majority of the voters answers.\n\n" +
 			"Do not use it when the network is broken and the other voters are alive: repair the network. Otherwise exclusive\n" +
 			"services run on both sides, and what is deployed on the other side is lost.\n\n" +
-			"Run it on a voter or a standby if you can. Any other node needs the recovery key to read the secrets: see docs/SECURITY.md.\n\n" +
+			"Run it on a voter or a standby if you can. Any other node needs the recovery key to read the secrets: see docs/reference/SECURITY.md.\n\n" +
 			"A voter that comes back later does not form a second cluster: it sets its raft log aside and joins this one.\n\n" +
 			"Keep this node running until others have joined it. If it was switched off before that, and the other nodes have\n" +
-			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.\n\n" +
+			"continued without it, do not just start it again, because they would lose what they decided since: see docs/guides/RUNBOOK.md.\n\n" +
 			recoverSiteHelp + "\n\n" + remotelogin.Help,
 		Example: "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json\n" +
 			"  isonomia recover --from s3://backups/shop --recovery-key-file recovery.key",

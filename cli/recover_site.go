@@ -17,7 +17,7 @@ import (
 
 const recoverSiteHelp = "With --from, the command does something else: it brings the systems of a lost cluster from its backups into this new one,\n" +
 	"with their packages, secrets and data. The nodes may be fewer, and have other names. You see a preview first. It never\n" +
-	"changes a system that exists, and goes on where it was if you repeat it. See docs/BACKUP.md."
+	"changes a system that exists, and goes on where it was if you repeat it. See docs/guides/BACKUP.md."
 
 // siteRecovery is recover --from.
 type siteRecovery struct {
@@ -115,7 +115,7 @@ func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) erro
 		return &api.Error{Code: api.CodeFailed, Message: "not all would come back: " + strings.Join(failures, "; ")}
 	case len(failures) > 0:
 		return &api.Error{Code: api.CodeFailed, Message: "not all has come back: " + strings.Join(failures, "; "),
-			Hint: "The cluster keeps trying. Remove the cause, and repeat the command to check. See \"Recover a site\" in docs/BACKUP.md."}
+			Hint: "The cluster keeps trying. Remove the cause, and repeat the command to check. See \"Recover a site\" in docs/guides/BACKUP.md."}
 	case r.dryRun:
 		return nil
 	}

@@ -228,7 +228,7 @@ func (h *history) lostItsAddress(stop Event) (lost bool) {
 
 // wasLeftBehind reports whether an agent that has just come back ends a process whose service went to another node. The cluster
 // may have given the node up, and State then has no instance for the process. Without the instances, the agent does not know
-// which process depends on which. So it stops them all at once: see Deaths in docs/DESIGN.md.
+// which process depends on which. So it stops them all at once: see Deaths in docs/internals/DESIGN.md.
 func (h *history) wasLeftBehind(stop Event) bool {
 	started := h.lastStart[stop.claim()]
 	return slices.ContainsFunc(h.faults[stop.Node], func(back Event) bool {

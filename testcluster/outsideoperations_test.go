@@ -137,7 +137,7 @@ func (r *outsideRound) replaceOldest() {
 	r.empty(old)
 }
 
-// upgrade gives the laptop and then each node another build, as docs/UPGRADE.md says.
+// upgrade gives the laptop and then each node another build, as docs/guides/UPGRADE.md says.
 func (r *outsideRound) upgrade() {
 	r.upgraded = !r.upgraded
 	program := Build(r.t)

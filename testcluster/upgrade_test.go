@@ -105,7 +105,7 @@ func released(t *testing.T, r release.Release, options ...Option) *Cluster {
 	return Start(t, 3, append(options, WithAgent(r.Program(t)))...)
 }
 
-// upgradeRolling follows docs/UPGRADE.md, and calls after with each upgraded node. The leader is second, so that either
+// upgradeRolling follows docs/guides/UPGRADE.md, and calls after with each upgraded node. The leader is second, so that either
 // release may lead the other.
 func upgradeRolling(t *testing.T, c *Cluster, after func(*Node)) {
 	t.Helper()

@@ -106,14 +106,14 @@ func TestJudge(t *testing.T) {
 func TestChecksAreDocumented(t *testing.T) {
 	t.Parallel()
 	source, _ := os.ReadFile("report.go")
-	page, _ := os.ReadFile("../../docs/RUNBOOK.md")
+	page, _ := os.ReadFile("../../docs/guides/RUNBOOK.md")
 	codes := regexp.MustCompile(`Code = "(\w+)"`).FindAllStringSubmatch(string(source), -1)
 	if len(codes) == 0 {
 		t.Fatal("no codes")
 	}
 	for _, code := range codes {
 		if !regexp.MustCompile("(?m)^\\|[^|]*`" + code[1] + "`").Match(page) {
-			t.Errorf("docs/RUNBOOK.md lacks %s", code[1])
+			t.Errorf("docs/guides/RUNBOOK.md lacks %s", code[1])
 		}
 	}
 }

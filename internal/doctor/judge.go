@@ -77,7 +77,7 @@ func (j *judge) node(n Node) {
 	}
 	switch {
 	case n.IdentityErr != nil:
-		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/RUNBOOK.md`)
+		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/guides/RUNBOOK.md`)
 	case n.Member:
 		j.addf(CodeIdentity, OK, "the node's key and its cluster file are in order")
 	}

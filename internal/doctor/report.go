@@ -9,7 +9,7 @@ import "time"
 // Code names a check. Programs rely on codes: never rename or reuse one.
 type Code string
 
-// docs/RUNBOOK.md says what each check tries.
+// docs/guides/RUNBOOK.md says what each check tries.
 const (
 	CodeUser        Code = "user"
 	CodePidfd       Code = "pidfd"

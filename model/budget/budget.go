@@ -1,5 +1,5 @@
 // Package budget decides how much of a disk Isonomia may take for itself, and where a snapshot goes that finds no room.
-// docs/DISK.md has the limits as a table.
+// docs/guides/DISK.md has the limits as a table.
 package budget
 
 const (

@@ -20,7 +20,7 @@ var tableMark = regexp.MustCompile(`(?m)^<!-- block: ([a-z_ ]+) -->\n`)
 // has one.
 func TestLanguageIsDocumented(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(pages) < 5 {
 		t.Fatalf("%d pages: %v", len(pages), err)
 	}

@@ -13,7 +13,7 @@ import (
 // Code names a kind of problem. Scripts rely on codes, so none is renamed or reused.
 type Code string
 
-// Codes. docs/RUNBOOK.md explains each.
+// Codes. docs/guides/RUNBOOK.md explains each.
 const (
 	NoQuorum           Code = "no_quorum"
 	QuorumAtRisk       Code = "quorum_at_risk"

@@ -175,13 +175,13 @@ func TestProblemsAreDocumented(t *testing.T) {
 		return regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1)
 	}
 	documented, declared := map[Code]Severity{}, map[Code]Severity{}
-	for _, row := range find("../../docs/RUNBOOK.md", "(?m)^\\| `(\\w+)` \\| (critical|warning|info) \\|") {
+	for _, row := range find("../../docs/guides/RUNBOOK.md", "(?m)^\\| `(\\w+)` \\| (critical|warning|info) \\|") {
 		documented[Code(row[1])] = Severity(row[2])
 	}
 	for _, constant := range find("health.go", `Code = "(\w+)"`) {
 		declared[Code(constant[1])] = severities[Code(constant[1])]
 	}
 	if !maps.Equal(documented, declared) || len(declared) != len(severities) {
-		t.Errorf("docs/RUNBOOK.md has\n%v\nand the code\n%v", documented, declared)
+		t.Errorf("docs/guides/RUNBOOK.md has\n%v\nand the code\n%v", documented, declared)
 	}
 }

@@ -11,7 +11,7 @@ const AcceptWait = "wait"
 // TemplateSuffix is the suffix of template files in a package.
 const TemplateSuffix = ".tmpl"
 
-// Launch has the attributes of a process that pass unchanged from the model to the keeper. docs/DESIGN.md says how to
+// Launch has the attributes of a process that pass unchanged from the model to the keeper. docs/internals/DESIGN.md says how to
 // add one.
 type Launch struct {
 	// Umask is the mask for new files, in octal digits; "" = 0022, the keeper's own.

@@ -194,7 +194,7 @@ func Event(s *state.State, c state.Command) api.Event {
 		return api.Event{Kind: "up", Message: "node " + s.NodeName(c.ID) + " is back"}
 	case state.Upgrade:
 		if s.Systems.Len() > 0 { // it is no new cluster
-			return api.Event{Kind: "upgraded", Message: "all members have this release, and its rules hold from now on; \"What changes\" in docs/UPGRADE.md says which. " +
+			return api.Event{Kind: "upgraded", Message: "all members have this release, and its rules hold from now on; \"What changes\" in docs/guides/UPGRADE.md says which. " +
 				"If this cluster has no recovery key yet, make one: isonomia recovery-key FILE"}
 		}
 	case state.Begin:

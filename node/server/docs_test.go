@@ -16,7 +16,7 @@ import (
 
 var update = flag.Bool("update", false, "write the generated files")
 
-// TestRoutesAreDocumented compares openapi.json and the table of docs/API.md with the routes.
+// TestRoutesAreDocumented compares openapi.json and the table of docs/reference/API.md with the routes.
 func TestRoutesAreDocumented(t *testing.T) {
 	t.Parallel()
 	groups := New(Config{Identity: &mesh.Identity{}}).routeGroups()
@@ -27,7 +27,7 @@ func TestRoutesAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkGenerated(t, "openapi.json", `(?s)^.*`, string(document))
-	checkGenerated(t, "../../docs/API.md", `\| route \| role \|(.+\n)+`, openapi.Markdown(groups))
+	checkGenerated(t, "../../docs/reference/API.md", `\| route \| role \|(.+\n)+`, openapi.Markdown(groups))
 }
 
 // checkGenerated compares the part of a file that matches pattern with want. With -update it replaces that part.

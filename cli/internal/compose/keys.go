@@ -20,7 +20,7 @@ const (
 	refused  verdict = "refused"
 )
 
-// rule is a row of the table in docs/COMPOSE.md. Unless its keys work, it also covers all keys below them.
+// rule is a row of the table in docs/reference/COMPOSE.md. Unless its keys work, it also covers all keys below them.
 type rule struct {
 	parent  string // with a final dot; * is a name
 	keys    string
@@ -106,7 +106,7 @@ var rules = []rule{
 	{"volumes.*.", "labels", noEffect, "Nothing reads labels.", ""},
 	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume stands for the path in `device`. Others are refused.", ""},
 	{"volumes.*.", "driver", refused, "Remove it, and bring the data along with --import; or mount a path of the node.", "local"},
-	{"networks.*.", "name external", works, "Projects that name the same network [share it](NETWORK.md#networks-between-systems). It need not exist before.", ""},
+	{"networks.*.", "name external", works, "Projects that name the same network [share it](../guides/NETWORK.md#networks-between-systems). It need not exist before.", ""},
 	{"networks.*.external.", "name", works, "", ""},
 	{"networks.*.", "internal", works, "A service with only such networks connects only to services, and publishes no ports.", ""},
 	{"networks.*.", "attachable", noEffect, "Only deployed services join a network.", "false"},

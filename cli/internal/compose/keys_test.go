@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/schema"
 )
 
-var update = flag.Bool("update", false, "write the table of docs/COMPOSE.md")
+var update = flag.Bool("update", false, "write the table of docs/reference/COMPOSE.md")
 
 // schemaKeys adds the keys of a JSON schema, but for those below a key that does not work.
 func schemaKeys(node any, parent string, definitions map[string]any, found map[string]bool) {
@@ -65,7 +65,7 @@ func TestEveryKeyHasARule(t *testing.T) {
 
 func TestKeysAreDocumented(t *testing.T) {
 	t.Parallel()
-	const page, head = "../../../docs/COMPOSE.md", "| in | keys | | note |\n|---|---|---|---|\n"
+	const page, head = "../../../docs/reference/COMPOSE.md", "| in | keys | | note |\n|---|---|---|---|\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ func suitable(m *machine, earlier []*machine) error {
 	case m.survey.os != "linux":
 		return Failf("", "a node needs Linux, and this machine runs %s", m.survey.os)
 	case !m.survey.systemd:
-		return Failf("start its agent by hand: see docs/CLUSTER.md", "this machine does not run systemd")
+		return Failf("start its agent by hand: see docs/guides/CLUSTER.md", "this machine does not run systemd")
 	case m.survey.installed != "" && !strings.HasPrefix(path.Base(m.survey.installed), "isonomia"):
 		return Failf("name the program itself in ExecStart", "its unit isonomia.service runs %s", m.survey.installed)
 	}

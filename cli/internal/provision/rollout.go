@@ -65,7 +65,7 @@ func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
 	case f.Left:
 		return nil, Failf("", "node %s has left the cluster, or was removed", f.Name)
 	case f.ByHand || !f.HasUnit:
-		return nil, Failf("upgrade it by hand: see docs/UPGRADE.md", "its agent does not run as the unit isonomia.service")
+		return nil, Failf("upgrade it by hand: see docs/guides/UPGRADE.md", "its agent does not run as the unit isonomia.service")
 	case f.Running == f.Offered && f.Installed == f.Offered:
 		return nil, nil
 	case f.StopsServices:

@@ -1,5 +1,5 @@
 // Package repository keeps backups on a remote: encrypted, deduplicated, and pruned without locks. It knows the trees of
-// snapshotstore, but nothing of what they mean. docs/REMOTE-FORMAT.md defines the format, and says why writers, readers
+// snapshotstore, but nothing of what they mean. docs/internals/REMOTE-FORMAT.md defines the format, and says why writers, readers
 // and Prune may run at the same time.
 package repository
 

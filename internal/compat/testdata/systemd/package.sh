@@ -52,7 +52,7 @@ purge
 says '/usr/local/bin/isonomia hides' put "$new"
 [ "$(property MainPID)" = "$agent" ]
 
-# From an archive to a package, as docs/INSTALL.md has it.
+# From an archive to a package, as docs/start/INSTALL.md has it.
 await says leader isonomia members
 systemctl disable isonomia
 rm /etc/systemd/system/isonomia.service /usr/local/bin/isonomia

@@ -92,7 +92,7 @@ type collector struct {
 	samples []prometheus.Metric
 }
 
-// definition is a row of the table in docs/METRICS.md.
+// definition is a row of the table in docs/reference/METRICS.md.
 type definition struct {
 	name, help string
 	labels     []string

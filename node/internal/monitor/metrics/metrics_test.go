@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of docs/METRICS.md")
+var update = flag.Bool("update", false, "rewrite the table of docs/reference/METRICS.md")
 
 const root = "../../../../"
 
@@ -34,7 +34,7 @@ func read(t *testing.T, name string) string {
 }
 
 func TestMetricsAreDocumented(t *testing.T) {
-	const page, rule = "docs/METRICS.md", "|---|---|---|\n"
+	const page, rule = "docs/reference/METRICS.md", "|---|---|---|\n"
 	c, table := &collector{}, ""
 	(&Node{State: &state.State{}}).collect(c)
 	(&Cluster{State: &state.State{}}).collect(c)
