@@ -24,6 +24,7 @@ func TestDump_Long(t *testing.T) {
 	c := start(t)
 	t.Run("restless", func(t *testing.T) { t.Parallel(); restless(t, c) })
 	t.Run("gives way", func(t *testing.T) { t.Parallel(); givesWay(t, c) })
+	t.Run("replaced", func(t *testing.T) { t.Parallel(); replacedTables(t, c) })
 	t.Run("vacuum", func(t *testing.T) { t.Parallel(); vacuumFull(t, c) })
 	t.Run("odd", func(t *testing.T) { t.Parallel(); oddDatabase(t, c) })
 	t.Run("clients", func(t *testing.T) { t.Parallel(); otherClients(t, c) })
@@ -159,6 +160,41 @@ func givesWay(t *testing.T, c *cluster) {
 		c.awaitRow(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'busy' AND wait_event_type = 'Lock'")
 		succeed(t, run(wants+"COMMIT;"), <-ended)
 	}
+}
+
+// replacedTables has an application that replaces a table after the guard has seen it, and before the guard locks it.
+func replacedTables(t *testing.T, c *cluster) {
+	_, in := c.withSchema(t, "replaced", `CREATE TABLE a (); CREATE TABLE "b c" ()`)
+	const replace = `DROP TABLE "b c"; CREATE TABLE "b c" (); COMMIT;`
+	run := application(t, in)
+	session, err := connect(t.Context(), serverOf(in.Settings), "replaced")
+	succeed(t, err)
+	defer session.end()
+	g := guard{transaction: session}
+	holdsSuccessor := func(when string) {
+		t.Helper()
+		if c.answer(t, in, `SELECT mode FROM pg_locks WHERE relation = '"b c"'::regclass AND `+inThisDatabase) != "AccessShareLock" {
+			t.Errorf("the table that was replaced %s is not locked", when)
+		}
+	}
+
+	succeed(t, run("BEGIN; LOCK a;"))
+	ended := make(chan error, 1)
+	go func() { _, err := g.find(pinned + beginGuard + lockRelations(withRows, time.Minute)); ended <- err }()
+	c.awaitRow(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'replaced' AND wait_event_type = 'Lock'")
+	succeed(t, run(replace), <-ended)
+	holdsSuccessor("during the pass")
+
+	_, err = g.query("ROLLBACK;")
+	succeed(t, err, run(`BEGIN; LOCK "b c";`))
+	busy, err := g.find(beginGuard + lockRelations(withRows, 0))
+	if err != nil || busy == nil {
+		t.Fatalf("no table is busy: %v", err)
+	}
+	succeed(t, run(replace))
+	_, err = g.find("ROLLBACK;\n" + beginGuard + busy.await(time.Minute))
+	succeed(t, err)
+	holdsSuccessor("before the wait")
 }
 
 // vacuumFull rewrites a catalog after the guard has read it, and before pg_dump connects.

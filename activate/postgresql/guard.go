@@ -30,9 +30,10 @@ type guard struct {
 
 // object is a row of a catalog.
 type object struct {
-	catalog string
-	oid     int64
-	row     bool // the lock in question is on that row, not on the relation that it describes
+	catalog  string
+	oid      int64
+	row      bool   // the lock in question is on that row, not on the relation that it describes
+	nameHash string // of a busy relation; see nameHash
 }
 
 // find returns the first object that statements print; nil if there is none.
@@ -42,7 +43,7 @@ func (g *guard) find(statements string) (*object, error) {
 		return nil, err
 	}
 	oid, err := rows[0].Count(1)
-	return &object{rows[0].Text(0), oid, rows[0].Text(2) == "true"}, err
+	return &object{rows[0].Text(0), oid, rows[0].Text(2) == "true", rows[0].Text(3)}, err
 }
 
 // beginGuard lends plpgsql to a database that has dropped it. The transaction is never committed.
@@ -52,22 +53,27 @@ SELECT 'CREATE EXTENSION plpgsql' WHERE NOT EXISTS (SELECT FROM pg_language WHER
 
 // lockRelations returns statements that lock the relations that meet a condition, and print the first one that is not free
 // within wait. LOCK accepts only tables. PREPARE locks the others and runs none of their code. For a view it also locks the
-// view's tables, so pg_relation_size does the waiting. Relations that have gone meanwhile, and broken views, are skipped.
+// view's tables, so pg_relation_size does the waiting. For a relation that has gone meanwhile, the one that has taken its
+// name is locked, if any. Broken views are skipped.
 func lockRelations(condition string, wait time.Duration) string {
-	return fmt.Sprintf(`DO $$ DECLARE r record; BEGIN
+	return fmt.Sprintf(`DO $$ DECLARE r record; target text; BEGIN
 	SET LOCAL guard.busy = '';
-	FOR r IN SELECT oid, relkind FROM pg_class WHERE %s AND relnamespace %s ORDER BY relkind = 'v', oid LOOP BEGIN
+	FOR r IN SELECT oid, relkind, relnamespace, relname, `+nameHash+` AS hash FROM pg_class WHERE %s AND relnamespace %s ORDER BY relkind = 'v', oid LOOP BEGIN
+		target := coalesce(nullif(r.oid::regclass::text, r.oid::text), format('%%s.%%I', r.relnamespace::regnamespace, r.relname));
 		SET LOCAL lock_timeout = %d;
-		IF r.relkind = 'v' THEN PERFORM pg_relation_size(r.oid); SET LOCAL lock_timeout = 1; END IF;
+		IF r.relkind = 'v' THEN PERFORM pg_relation_size(target::regclass); SET LOCAL lock_timeout = 1; END IF;
 		EXECUTE format(CASE WHEN r.relkind IN ('r', 'p') THEN 'LOCK ONLY %%s IN ACCESS SHARE MODE' || CASE current_setting('lock_timeout') WHEN '1ms' THEN ' NOWAIT' ELSE '' END
-			WHEN r.relkind = 'S' THEN 'SELECT pg_sequence_last_value(%%L)' ELSE 'DEALLOCATE ALL; PREPARE locking AS SELECT FROM ONLY %%s' END, r.oid::regclass);
+			WHEN r.relkind = 'S' THEN 'SELECT pg_sequence_last_value(%%L)' ELSE 'DEALLOCATE ALL; PREPARE locking AS SELECT FROM ONLY %%s' END, target);
 		SET LOCAL lock_timeout = 500;
-	EXCEPTION WHEN %s THEN PERFORM set_config('guard.busy', r.oid::text, true); RETURN;
+	EXCEPTION WHEN %s THEN PERFORM set_config('guard.busy', json_build_array('pg_class', r.oid, false, r.hash)::text, true); RETURN;
 		WHEN syntax_error_or_access_rule_violation OR invalid_schema_name OR object_not_in_prerequisite_state OR internal_error THEN NULL;
 	END; END LOOP; END $$;
-SELECT json_build_array('pg_class', busy) FROM current_setting('guard.busy') busy WHERE busy <> '';
+SELECT busy FROM current_setting('guard.busy') busy WHERE busy <> '';
 `, condition, inUserSchema, max(1, wait.Milliseconds()), notGranted)
 }
+
+// nameHash identifies a relation across its replacements, whatever bytes its name has.
+const nameHash = "hashtextextended(relname::text, relnamespace::bigint)::text"
 
 // notGranted is how a wait for a lock fails. A timeout at the moment of the grant is reported as a cancellation.
 const notGranted = "lock_not_available OR deadlock_detected OR query_canceled"
@@ -77,10 +83,10 @@ const (
 	withoutRows = "relkind IN ('v', 'm', 'f')"
 )
 
-// await returns statements that wait for the lock on o alone.
+// await returns statements that wait for the lock on o alone, or on the relation that has replaced it.
 func (o object) await(wait time.Duration) string {
 	if !o.row {
-		return lockRelations(fmt.Sprintf("oid = %d", o.oid), wait)
+		return lockRelations(fmt.Sprintf("oid = (SELECT oid FROM pg_class WHERE oid = %d OR %s = %s ORDER BY oid <> %[1]d LIMIT 1)", o.oid, nameHash, literal(o.nameHash)), wait)
 	}
 	return fmt.Sprintf(`DO $$ BEGIN SET LOCAL lock_timeout = %d; PERFORM FROM %s WHERE oid = %d FOR SHARE; SET LOCAL lock_timeout = 500; EXCEPTION WHEN %s THEN END $$;`+"\n",
 		max(1, wait.Milliseconds()), identifier(o.catalog), o.oid, notGranted)
