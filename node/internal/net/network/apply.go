@@ -72,14 +72,14 @@ type applier struct {
 	files  *files
 	ports  func() Ports
 	secure func(host string) bool
-	hosts  hostAddresses
+	hosts  *hostAddresses
 	stored stored
 	inUse  bool   // there is a file of routes
 	built  uint64 // the version of the input that stored is of
 }
 
 func (n *Network) newApplier() *applier {
-	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, secure: n.secure}
+	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, secure: n.secure, hosts: newHostAddresses()}
 	content, err := a.files.home.Read(proxy.FileRoutes)
 	if a.inUse = err == nil; json.Unmarshal(content, &a.stored) != nil {
 		a.stored = stored{} // missing, or torn by a power cut, which no connection has survived

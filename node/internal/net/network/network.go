@@ -150,7 +150,7 @@ func (n *Network) Run(ctx context.Context) error {
 			next = time.Now().Add(retry.Next())
 		}
 		wait.For(ctx, min(time.Duration(len(a.stored.Table.Routes))*restPerRoute, maxRest), n.awaited)
-		wait.Until(ctx, next, n.changed, n.cfg.Relay.Outdated())
+		wait.Until(ctx, next, n.changed, n.cfg.Relay.Outdated(), a.hosts.answered)
 	}
 	return nil
 }
