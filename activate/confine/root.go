@@ -68,14 +68,22 @@ type piece struct {
 	optional bool // the image may lack the directory
 }
 
-func (r Root) build(owner *os.File, u User) (*os.File, error) {
+// unshareMounts gives the calling thread a mount namespace, from which nothing propagates to the machine.
+func unshareMounts() error {
 	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
+		return err
+	}
+	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+		return fmt.Errorf("isolate the mounts of the service: %w", err)
+	}
+	return nil
+}
+
+func (r Root) build(owner *os.File, u User) (*os.File, error) {
+	if err := unshareMounts(); err != nil {
 		return nil, err
 	}
 	unix.Umask(0o022) // this thread's own
-	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
-		return nil, fmt.Errorf("isolate the mounts of the service: %w", err)
-	}
 	pieces, err := r.pieces()
 	defer func() {
 		for _, p := range pieces {

@@ -15,10 +15,7 @@ import (
 
 // CoverWithMemory gives the calling thread mounts of its own, and an empty file system at dir.
 func CoverWithMemory(dir string) error {
-	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
-		return err
-	}
-	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+	if err := unshareMounts(); err != nil {
 		return err
 	}
 	return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755")

@@ -49,14 +49,11 @@ func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; name a user that the service knows, or a number", err)
 	}
-	groups := append([]int{found.Gid}, found.Sgids...)
-	if max(found.Uid, slices.Max(groups)) >= ids || min(found.Uid, slices.Min(groups)) < 0 {
+	user, inRange := userBelow(ids, found)
+	if !inRange {
 		return nil, fmt.Errorf("user %.80q has an id beyond %d", name, ids-1)
 	}
-	a := &Account{keeper.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}, cmp.Or(found.Home, "/"), contained}
-	for _, g := range groups {
-		a.Groups = append(a.Groups, uint32(g))
-	}
+	a := &Account{user, cmp.Or(found.Home, "/"), contained}
 	if contained {
 		return a, nil
 	}
@@ -67,6 +64,20 @@ func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 		return nil, ErrMachineUser
 	}
 	return a, nil
+}
+
+// userBelow returns a user with its own groups and more, unless one of the ids reaches limit.
+func userBelow(limit int, found *accounts.ExecUser, more ...int) (user keeper.User, inRange bool) {
+	groups := slices.Concat([]int{found.Gid}, found.Sgids, more)
+	slices.Sort(groups)
+	if max(found.Uid, slices.Max(groups)) >= limit || min(found.Uid, groups[0]) < 0 {
+		return user, false
+	}
+	user = keeper.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
+	for _, g := range slices.Compact(groups) {
+		user.Groups = append(user.Groups, uint32(g))
+	}
+	return user, true
 }
 
 // noGroup is the group of a number that the machine has no account for.

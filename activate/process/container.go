@@ -57,14 +57,9 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	if err != nil {
 		return user, "", fmt.Errorf("%w; write groups of the image, or numbers", err)
 	}
-	groups := slices.Concat([]int{found.Gid}, found.Sgids, added)
-	slices.Sort(groups)
-	if max(found.Uid, slices.Max(groups)) >= oci.IDs || min(found.Uid, groups[0]) < 0 {
+	user, inRange := userBelow(oci.IDs, found, added...)
+	if !inRange {
 		return user, "", fmt.Errorf("user %.80q has an id beyond %d, the last of a container; write another one as run { user = ... }", name, oci.IDs-1)
-	}
-	user = keeper.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
-	for _, g := range slices.Compact(groups) {
-		user.Groups = append(user.Groups, uint32(g))
 	}
 	return user, cmp.Or(found.Home, "/"), nil
 }

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -28,16 +26,7 @@ func CheckConversion(ctx context.Context, from, to Target) error {
 			return err
 		}
 	}
-	var size int64
-	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // files come and go, and an estimate will do
-		if err == nil {
-			if info, err := e.Info(); err == nil {
-				size += info.Size()
-			}
-		}
-		return ctx.Err()
-	})
-	return disk.RoomFor(dir, size)
+	return disk.RoomFor(dir, disk.Used(ctx, dir))
 }
 
 // Convert replaces the state of a stopped target with a copy of another's. Each is a volume or an activate.VolumeServer.
