@@ -83,6 +83,29 @@ func (p shopWithDatabase) awaitPair(other string) (primary string) {
 	return primary
 }
 
+// convertsThroughACrash deploys with another line, and kills the agent while it copies the data.
+func (p shopWithDatabase) convertsThroughACrash(line string) {
+	p.Helper()
+	deployed(p.T, p.with(line, "", "--no-wait"))
+	ended := func() error {
+		s, err := p.node.API().Status(p.Context(), p.system, false)
+		if err == nil && !s.Settled {
+			return errors.New(phases(s))
+		}
+		return err
+	}
+	Await(p.T, "the copy", failoverTimeout, func() error {
+		if copied, _ := filepath.Glob(filepath.Join(p.node.DataDir(), "stage", p.system, "*", "converted")); len(copied) > 0 {
+			p.Log("the agent dies during the copy")
+			return nil
+		}
+		return ended() // a fast machine copies between two looks
+	})
+	p.node.KillAgent()
+	p.node.Start()
+	Await(p.T, "the deployment", failoverTimeout, ended)
+}
+
 func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
 	c := real(t, 3, WithoutInvariants()) // they ask test services
@@ -139,7 +162,7 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	deployed(t, p.cli("rollback", "--with-state", "--yes"))
 	p.adds("c", "a b c")
 
-	deployed(t, p.with("", ""))
+	p.convertsThroughACrash("")
 	says(t, p.cli("rollback", "--with-state", "--yes"), ExitFailed, "cannot also go back")
 	deployed(t, cli(t, p.node, "gc", "--yes"))
 	p.prints("db", "echo kept > /var/lib/postgresql/data/dump.sql", "")
