@@ -55,3 +55,20 @@ func hasHeading(t *testing.T, file, anchor string) bool {
 	}
 	return false
 }
+
+func TestIndexNamesEveryPage(t *testing.T) {
+	t.Parallel()
+	index, err := os.ReadFile("../../docs/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	names, err := Names("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		if page, inManual := strings.CutPrefix(name, "docs/"); inManual && !strings.Contains(string(index), "]("+page+")") {
+			t.Errorf("docs/README.md lacks %s", page)
+		}
+	}
+}
