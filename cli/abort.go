@@ -43,7 +43,7 @@ func (op *operation) abort(ctx context.Context) error {
 		return err
 	}
 	if last.Outcome == api.OutcomeAborted {
-		op.sayf("Aborted; generation %d runs.", last.Status.Generation)
+		op.sayf("Aborted, and rolled back as generation %d.", last.Status.Generation)
 	}
 	op.warn(last.WayBack)
 	return op.result(d.DeployReply, last.Outcome, last.Why)

@@ -20,7 +20,7 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export SERVICE[@GENERATION]",
 		Short: "Write a snapshot to a tar archive",
-		Long: "Write a snapshot as a plain tar archive, to use the data elsewhere: the newest snapshot, or the given generation.\n" +
+		Long: "Write a snapshot as a plain tar archive, to use the data elsewhere: the newest snapshot, or the one with that number.\n" +
 			"If the service had another type before, SERVICE/TYPE names the snapshots of that time.",
 		Example: "  isonomia snapshots export staff -o staff.tar\n" +
 			"  isonomia snapshots export staff@12 | tar -tv",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -62,7 +63,7 @@ func newBackupPruneCommand(c *console) *cobra.Command {
 			"any more are marked first, and deleted by a prune that comes a day later.",
 		Example: "  isonomia backup prune\n  isonomia backup prune --damaged --remote nas",
 	})
-	cmd.Flags().BoolVar(&req.Damaged, "damaged", false, "also drop damaged backups, except those with the last copy of a state")
+	cmd.Flags().BoolVar(&req.Damaged, "damaged", false, "also drop damaged backups, except those with the last copy of a service's data")
 	return cmd
 }
 
@@ -77,7 +78,7 @@ func backupTaskCommand(c *console, task api.BackupTask, req *api.BackupRequest, 
 		show.Close()
 		switch {
 		case err != nil && cmd.Context().Err() != nil:
-			return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster carries the work on", Hint: "See isonomia backup remote list."}
+			return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster continues the work", Hint: "See isonomia backup remote list."}
 		case err != nil:
 			return err
 		case c.json:
@@ -106,7 +107,7 @@ func describeUploads(ctx context.Context, client *api.Client) string {
 func sayOutcomes(c *console, kind string, outcomes []api.BackupOutcome) {
 	for _, o := range outcomes {
 		if o.Summary != "" {
-			c.sayf("%s", oneLine(kind+o.Name+": "+o.Summary))
+			c.sayf("%s", oneLine(kind+o.Name+": "+wording.Plain(o.Summary)))
 		}
 		if o.Failure != "" {
 			c.failText(&api.Error{Message: kind + o.Name + ": " + o.Failure, Hint: o.Hint}, nil)
@@ -119,7 +120,7 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show how old the copies of each state are",
-		Long: "Show for each managed state how old its newest snapshot is, and how old its data are on each remote. VERIFIED is the last\n" +
+		Long: "Show for each service how old its newest snapshot is, and how old its data are on each remote. VERIFIED is the last\n" +
 			"test restore of any copy. PROVEN is the last drill, which restores from a remote. The time to restore is that of the last\n" +
 			"drill, or else of the last verification.",
 		Example:           "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
@@ -257,7 +258,7 @@ func listBackups(ctx context.Context, client *api.Client, only string) (all []ap
 
 func renderBackups(list []api.Backup, now time.Time, p painter, width int) string {
 	var t table
-	t.head(p, "REMOTE", "BACKUP", "MADE", "AGO", "STATES", "SIZE", "KEPT", "DAMAGE")
+	t.head(p, "REMOTE", "BACKUP", "MADE", "AGO", "SNAPSHOTS", "SIZE", "KEPT", "DAMAGE")
 	for _, b := range list {
 		newest := slices.CompactFunc(b.Snapshots, func(x, y api.BackupSnapshot) bool { return x.System == y.System && x.Service == y.Service })
 		var size int64

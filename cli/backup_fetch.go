@@ -74,7 +74,7 @@ func (c *console) showContents(all api.BackupContents, system string) error {
 	for _, b := range all.Backups {
 		backups.row(plain(b.ID), plain(b.At.UTC().Format(time.RFC3339)), plain(ago(c.now(), b.At)))
 	}
-	snaps.head(c.paint(), "SYSTEM", "SERVICE", "TYPE", "GEN", "AGO", "SIZE", "VERDICT")
+	snaps.head(c.paint(), "SYSTEM", "SERVICE", "TYPE", "SNAPSHOT", "AGO", "SIZE", "VERDICT")
 	for _, s := range all.Snapshots {
 		snaps.row(plain(s.System), plain(s.Service), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
 	}

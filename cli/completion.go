@@ -105,7 +105,7 @@ func completeGenerations(c *console) cobra.CompletionFunc {
 		newestFirst(entries)
 		var offers []string
 		for _, e := range entries {
-			offers = append(offers, number(e.Generation)+"\t"+e.Kind+", "+e.Outcome)
+			offers = append(offers, number(e.Generation)+"\t"+e.Kind+", "+outcomeText(e.Outcome))
 		}
 		return offers
 	})

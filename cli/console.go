@@ -177,7 +177,7 @@ func (c *console) confirm(ctx context.Context, question string) error {
 		if line == "y" || line == "yes" {
 			return nil
 		}
-		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"}
+		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: you did not confirm"}
 	}
 }
 

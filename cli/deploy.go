@@ -216,10 +216,10 @@ func (op *operation) execute(ctx context.Context) error {
 	op.accepted = true
 	switch {
 	case d.Finished:
-		op.sayf("Unchanged: generation %d is the same. Nothing was done.", d.Generation)
+		op.sayf("Unchanged: this is already deployed, as generation %d. Nothing was done.", d.Generation)
 		return op.finish(ctx, d, api.WatchEvent{})
 	case d.Unchanged:
-		op.sayf("Unchanged: generation %d is the same, and is under way.", d.Generation)
+		op.sayf("Unchanged: the same deployment is under way, as generation %d.", d.Generation)
 	default:
 		op.sayf("Accepted as generation %d.", d.Generation)
 	}

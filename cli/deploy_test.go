@@ -69,7 +69,7 @@ func TestRollbackSettles(t *testing.T) {
 	got := invoke(t, n.fakeNode, []string{"rollback", "--yes", "--to", "4", "--why", "page is broken"})
 	got.want(t, 0)
 	wantContains(t, got.out, "Plan for system default", "Accepted as generation 7.", "  staff on n1: starting\n", "  staff on n1: active\n",
-		"  web on n2: starting\n", "  web on n2: active\n", "Settled: generation 7, 2 active instances, in ")
+		"  web on n2: starting\n", "  web on n2: active\n", "Settled: generation 7 succeeded in ", ", with 2 active instances.")
 	if strings.Contains(got.out, "prepared") || strings.Contains(got.out, "[y/N]") {
 		t.Errorf("says too much:\n%s", got.out)
 	}
@@ -201,7 +201,7 @@ func TestUnchanged(t *testing.T) {
 	n.answer("GET /v1/status", api.Status{System: "default", Generation: 6, Settled: true})
 	got := invoke(t, n, []string{"rollback"}, asTerminal(""))
 	got.want(t, 0)
-	wantContains(t, got.out, "Unchanged: generation 6 is the same. Nothing was done.")
+	wantContains(t, got.out, "Unchanged: this is already deployed, as generation 6. Nothing was done.")
 	if n.asked("GET /v1/watch") != 0 {
 		t.Error("watched what was settled")
 	}
@@ -215,7 +215,7 @@ func TestUnchangedAndSettled(t *testing.T) {
 		Settled: &api.DeployReply{System: "default", Generation: 6, Intent: 4, Unchanged: true}})
 	got := invoke(t, n, []string{"rollback"}, asTerminal(""))
 	got.want(t, 0)
-	wantContains(t, got.out, "Unchanged: generation 6 is the same. Nothing was done.")
+	wantContains(t, got.out, "Unchanged: this is already deployed, as generation 6. Nothing was done.")
 }
 
 func TestUnchangedButUnderWay(t *testing.T) {
@@ -254,7 +254,7 @@ func TestTimeoutEndsTheWatching(t *testing.T) {
 	n.hang(make(chan struct{}, 10))
 	got := invoke(t, n.fakeNode, []string{"rollback", "--yes", "--timeout", "50ms"})
 	got.want(t, 1)
-	wantContains(t, got.err, "has not settled within 50ms; it goes on", "isonomia status")
+	wantContains(t, got.err, "has not finished within 50ms; the deployment continues", "isonomia status")
 }
 
 func TestInterruptEndsTheWatching(t *testing.T) {
@@ -315,7 +315,7 @@ func TestAbort(t *testing.T) {
 	n.stream("GET /v1/watch", watchEvent("aborted", "by alice", false), watchEvent("aborted", "by alice", true))
 	got := invoke(t, n, []string{"abort"})
 	got.want(t, 0)
-	wantContains(t, got.out, "Aborting generation 7.", "Aborted; generation 7 runs.")
+	wantContains(t, got.out, "Aborting generation 7.", "Aborted, and rolled back as generation 7.")
 }
 
 func TestAbortOfNothing(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
@@ -87,7 +88,7 @@ func (c *console) failText(e *api.Error, failed *client.ServiceError) {
 	if e.Where != "" && !strings.Contains(e.Message, e.Where) {
 		where = e.Where + ": "
 	}
-	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(where+e.Message))
+	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(where+wording.Plain(e.Message)))
 	if failed != nil && failed.Output != "" {
 		fmt.Fprintln(c.err, "Its last output:")
 		fmt.Fprint(c.err, indent(cleanText(failed.Output), "  | "))

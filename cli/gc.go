@@ -135,7 +135,7 @@ func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
 
 func renderGC(w io.Writer, gc api.GC) {
 	for _, s := range gc.States {
-		line := fmt.Sprintf("state of %s on %s: %s", s.Service, s.Node, s.Why)
+		line := fmt.Sprintf("data of %s on %s: %s", s.Service, s.Node, s.Why)
 		if s.Last {
 			line += "; a last snapshot is kept"
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -80,7 +81,7 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	case e.Diff == nil:
 		text = "\nThis node does not know what generation " + number(e.Generation) + " changed.\n"
 	case len(e.Diff.Changes) == 0:
-		text = "\nIt added, replaced, moved and removed no instance.\n"
+		text = "\nNo instance was added, replaced, moved or removed.\n"
 	default:
 		text = "\n" + changeTable(e.Diff.Changes, p).render(width)
 	}
@@ -110,12 +111,23 @@ func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width i
 			note = strings.TrimSuffix(e.Diff.Summary+"; "+e.Why, "; ")
 		}
 		t.row(plain(number(e.Generation)), plain(e.Kind), plain(ago(now, e.At)),
-			cell{strings.ReplaceAll(e.Outcome, "_", " "), p.byOutcome(e.Outcome)}, plain(e.By), plain(note))
+			cell{outcomeText(e.Outcome), p.byOutcome(e.Outcome)}, plain(e.By), plain(wording.Plain(note)))
 	}
 	return t.render(width)
 }
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// outcomeText returns how a deployment has ended, for people. JSON has the outcome itself.
+func outcomeText(outcome string) string {
+	switch outcome {
+	case api.OutcomeSettled:
+		return "succeeded"
+	case api.OutcomeRunning:
+		return "in progress"
+	}
+	return strings.ReplaceAll(oneLine(outcome), "_", " ")
+}
 
 func (p painter) byOutcome(outcome string) func(string) string {
 	switch outcome {

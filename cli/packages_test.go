@@ -173,7 +173,7 @@ func TestPackagesTravelOnce(t *testing.T) {
 	if sends := n.asked("PUT /v1/objects"); sends != 2 {
 		t.Errorf("%d streams for two directories", sends)
 	}
-	wantContains(t, out.String(), "Sent ", " to the node, which lacked ")
+	wantContains(t, out.String(), "Sent ", " that the node did not have")
 	out.Reset()
 	again, err := op.packages(t.Context(), dir, m)
 	if err != nil || again["one"] != trees["one"] {

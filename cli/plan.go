@@ -88,7 +88,7 @@ var planActions = []struct {
 	{"restart", planAction{"~", painter.yellow, "to restart"}},
 	{"move", planAction{">", painter.cyan, "to move"}},
 	{"retry", planAction{"*", painter.yellow, "to try again"}},
-	{"change", planAction{"~", painter.dim, "to run on with other rules"}},
+	{"change", planAction{"~", painter.dim, "to change without a restart"}},
 	{"stop", planAction{"-", painter.red, "to stop"}},
 	{"keep", planAction{"=", painter.dim, "unchanged"}},
 }
@@ -106,9 +106,13 @@ func actionNamed(name string) planAction {
 func renderPlan(plan api.Plan, p painter, width int) string {
 	var b strings.Builder
 	if plan.Empty {
-		fmt.Fprintf(&b, "System %s: nothing would change; generation %d stays.\n", p.bold(oneLine(plan.System)), plan.Base)
+		fmt.Fprintf(&b, "System %s: nothing would change; it stays at generation %d.\n", p.bold(oneLine(plan.System)), plan.Base)
 	} else {
-		fmt.Fprintf(&b, "Plan for system %s, which is at generation %d:\n", p.bold(oneLine(plan.System)), plan.Base)
+		base := "at generation " + number(plan.Base)
+		if plan.Base == 0 {
+			base = "new"
+		}
+		fmt.Fprintf(&b, "Plan for system %s, which is %s:\n", p.bold(oneLine(plan.System)), base)
 		if changes := changeTable(slices.DeleteFunc(slices.Clone(plan.Changes), isKeep), p).render(width); changes != "" {
 			b.WriteString("\n" + changes)
 		}
@@ -191,7 +195,7 @@ func planPorts(plan api.Plan, p painter, width int) string {
 	for _, r := range plan.Released {
 		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(r.Name), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
-	return "\nReservations:\n\n" + t.render(width)
+	return "\nReserved ports and ids:\n\n" + t.render(width)
 }
 
 // planPublic names the ports to which anybody can connect.

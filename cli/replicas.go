@@ -40,7 +40,7 @@ func replicaNote(x api.Replica) string {
 
 // takeOverQuestion says whether a replica or a snapshot would go on. The take-over itself reports what makes a plan fail.
 func takeOverQuestion(ctx context.Context, client *api.Client, req api.RestoreRequest, fromElsewhere bool) string {
-	const loss = "What its node wrote later stays there, and it may still be running there."
+	const loss = "Newer data stay on its old node, where the service may still be running."
 	switch plan, err := client.PlanRestore(ctx, req); {
 	case err != nil || fromElsewhere:
 		return fmt.Sprintf("Continue %s from a snapshot on another node? %s", oneLine(req.Service), loss)

@@ -18,7 +18,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resolve SERVICE[@GENERATION] [DIRECTORY]",
 		Short: "Unpack a snapshot into a new directory, and print its path",
-		Long: "Unpack a snapshot (the newest, or the given generation) into a new directory, to look at the files with other tools. The\n" +
+		Long: "Unpack a snapshot (the newest, or the one with that number) into a new directory, to look at the files with other tools. The\n" +
 			"directory is DIRECTORY, or SERVICE-GENERATION in the current one. The service itself does not change. Files get the modes\n" +
 			"and times of the snapshot, and also the owners if you are root.",
 		Example:           "  isonomia snapshots resolve staff@12\n  grep -r smith \"$(isonomia snapshots resolve staff /tmp/staff)\"",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -36,7 +37,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				return printList(c, list)
 			}
 			if len(list) == 0 {
-				c.sayf("No snapshot is kept. Take one: isonomia snapshot SERVICE")
+				c.sayf("There are no snapshots. Take one: isonomia snapshot SERVICE")
 				return nil
 			}
 			_, err = c.out.Write([]byte(renderSnapshots(list, c.now(), c.paint(), c.wrapWidth())))
@@ -57,7 +58,7 @@ func newestSnapshots(list []api.Snapshot) []api.Snapshot {
 
 func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) string {
 	var t table
-	t.head(p, "SERVICE", "GEN", "AGO", "SIZE", "STORED", "FILES", "HOLDERS", "ID", "VERIFIED", "WHY")
+	t.head(p, "SERVICE", "NUMBER", "AGO", "SIZE", "STORED", "FILES", "COPIES", "ID", "VERIFIED", "WHY")
 	last, several := map[string]string{}, map[string]bool{} // containers, by service: each counts its generations
 	for _, s := range list {
 		several[s.Service] = several[s.Service] || last[s.Service] != "" && last[s.Service] != s.Container
@@ -68,7 +69,7 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 			s.Service += "/" + s.Container
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+s.Why))
+			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)))
 	}
 	return t.render(width) + coverageNotes(list, now.Location()) + verificationNotes(list)
 }
@@ -145,13 +146,13 @@ func managedServices(ctx context.Context, client *api.Client, system string) ([]
 }
 
 func snapshotText(s api.SnapshotTaken) string {
-	what := fmt.Sprintf("generation %d of %s on %s: %s in %s, %s new", s.Generation, oneLine(s.Service), oneLine(s.Node), byteSize(s.Size),
+	what := fmt.Sprintf("Saved snapshot %d of %s on %s: %s in %s, %s new", s.Generation, oneLine(s.Service), oneLine(s.Node), byteSize(s.Size),
 		count(int(s.Files), "file"), byteSize(s.Stored))
 	if !s.New {
-		what = fmt.Sprintf("%s has not changed since generation %d", oneLine(s.Service), s.Generation)
+		what = fmt.Sprintf("%s has not changed since snapshot %d", oneLine(s.Service), s.Generation)
 	}
 	if s.Pause > 0 {
-		what += fmt.Sprintf("; it was stopped for %v", s.Pause.Round(time.Millisecond))
+		what += fmt.Sprintf("; the service was stopped for %v", s.Pause.Round(time.Millisecond))
 	}
 	if len(s.LeftOut) > 0 {
 		what += "; not in it: " + oneLine(strings.Join(s.LeftOut, ", "))
@@ -166,7 +167,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
 		Short: "Replace services' data with a snapshot",
-		Long: "Replace the data of a service with a snapshot: the newest one, or the given generation. Without SERVICE, every service\n" +
+		Long: "Replace the data of a service with a snapshot: the newest one, or the one with that number. Without SERVICE, every service\n" +
 			"that has a snapshot gets the data of its newest one.\n\n" +
 			"The service and those that use its data are stopped, its present data are saved as a new snapshot, the old snapshot is\n" +
 			"loaded and verified, and all are started again. So nothing is lost: what was written after the old snapshot is in the\n" +
@@ -225,7 +226,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				return err
 			}
 			if takeOver && !force && !c.json {
-				c.sayf("If %s has a lease on its node, that is waited out now.", oneLine(wanted[0].Service))
+				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", oneLine(wanted[0].Service))
 			}
 			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
@@ -307,7 +308,7 @@ func restoreRequests(ctx context.Context, client *api.Client, system string, arg
 		out = append(out, req)
 	}
 	if len(out) == 0 {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has managed state and a snapshot of it", Hint: "See isonomia snapshots."}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has a snapshot to restore", Hint: "See isonomia snapshots."}
 	}
 	return out, nil
 }
@@ -331,10 +332,10 @@ func sayRestored(c *console, done api.Restored) {
 		}
 		return
 	}
-	c.sayf("%s on %s has the data of snapshot %d again (%s), as snapshot %d; it was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
+	c.sayf("%s on %s has the data of snapshot %d again (%s), now also listed as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
 	if done.Omitted != "" {
-		c.sayf("All tables are back, but this could not be built from them: %s. Mend the cause, and build it again.", oneLine(done.Omitted))
+		c.sayf("All tables are back, but this could not be built from them: %s. Fix the cause, and build it again.", oneLine(done.Omitted))
 	}
 	if done.SetAside != "" {
 		c.sayf("Damaged data, which are in no snapshot, are set aside as %s. They stay until isonomia gc --strays.", oneLine(done.SetAside))
@@ -350,7 +351,7 @@ func parseGeneration(arg string) (service string, generation uint64, err error) 
 	service, text, given := strings.Cut(arg, "@")
 	if given {
 		if generation, err = strconv.ParseUint(text, 10, 64); err != nil || generation == 0 {
-			return "", 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a generation", text), Hint: "Write SERVICE@NUMBER; isonomia snapshots lists them."}
+			return "", 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not the number of a snapshot", text), Hint: "Write SERVICE@NUMBER; isonomia snapshots lists them."}
 		}
 	}
 	if service == "" {

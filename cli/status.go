@@ -96,7 +96,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	}
 	text += renderProblems(problemsOf(s), s.System, now, p, width)
 	if len(s.Systems) > 0 {
-		text += "\nDeployed are: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
+		text += "\nDeployed systems: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
 	} else if len(s.Others) > 0 {
 		text += "\nNot shown: " + count(len(s.Others), "other system") + " (--all).\n"
 	}
@@ -132,7 +132,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
 		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
-			plain(in.Version), plain(instanceNote(in, s.Generation, now)))
+			plain(in.Version), plain(instanceNote(in, now)))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
 			addReplicas(&t, s.Replicas, in.Service, p)
 		}
@@ -165,14 +165,16 @@ func statusLine(s api.Status, now time.Time, p painter, width int) string {
 
 func settledText(s api.Status, p painter) string {
 	switch {
+	case s.Settled && len(s.Instances) == 0:
+		return "no services"
 	case s.Settled:
-		return p.green("settled")
+		return p.green("deployed")
 	case s.Outcome == api.OutcomeRunning || s.Outcome == "":
-		return p.yellow("not settled yet")
+		return p.yellow("change in progress")
 	case s.Outcome == api.OutcomeSettled:
 		return p.yellow("deployed, but not all services are running")
 	}
-	return p.red(strings.ReplaceAll(oneLine(s.Outcome), "_", " "))
+	return p.red(outcomeText(s.Outcome))
 }
 
 func leaderText(leader string) string {
@@ -204,13 +206,13 @@ func (p painter) byPhase(in api.Instance) func(string) string {
 }
 
 // instanceNote returns the NOTE column of an instance, which explains its phase.
-func instanceNote(in api.Instance, newest uint64, now time.Time) string {
+func instanceNote(in api.Instance, now time.Time) string {
 	var parts []string
 	if in.Role != "" {
 		parts = append(parts, in.Role)
 	}
 	if in.Obsolete {
-		parts = append(parts, fmt.Sprintf("obsolete (generation %d of %d)", in.Generation, newest))
+		parts = append(parts, fmt.Sprintf("old instance (generation %d)", in.Generation))
 	}
 	if in.Phase == api.PhaseActive && in.Health == api.HealthUnknown {
 		parts = append(parts, "health unknown")

@@ -137,7 +137,7 @@ func TestNoColor(t *testing.T) {
 		if code != 1 || strings.Contains(screen, "\x1b[") {
 			t.Errorf("%v: exit code %d, screen %q", env, code, screen)
 		}
-		wantContains(t, screen, "not agreed")
+		wantContains(t, screen, "you did not confirm")
 	}
 }
 
@@ -181,5 +181,5 @@ func TestDeclinedRestoreFails(t *testing.T) {
 	if code != 1 || n.asked("POST /v1/restore") > 0 {
 		t.Errorf("exit code %d, requests %v", code, n.requests)
 	}
-	wantContains(t, screen, "not agreed")
+	wantContains(t, screen, "you did not confirm")
 }

@@ -188,7 +188,7 @@ func TestCompletionAsksTheNode(t *testing.T) {
 		"undeploy web |":        {"staff"},
 		"logs web |":            {"staff"},
 		"logs --on |":           {"n1", "n2"},
-		"rollback --to |":       {"4\trollback, running", "3\tdeploy, settled"},
+		"rollback --to |":       {"4\trollback, in progress", "3\tdeploy, succeeded"},
 		"token revoke |":        {"abc"},
 		"completion |":          {"bash", "zsh", "fish", "powershell"},
 		"token create --role |": {"manager", "worker"},

@@ -48,11 +48,11 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	show.Close()
 	switch {
 	case errors.Is(context.Cause(ctx), errTimeout):
-		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d has not settled within %s; it goes on", d.Generation, timeout),
-			Hint: "to see how far it is: isonomia status; to end it: isonomia abort"}
+		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d has not finished within %s; the deployment continues", d.Generation, timeout),
+			Hint: "to see its progress: isonomia status; to cancel it: isonomia abort"}
 	case ctx.Err() != nil:
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("stopped watching; generation %d is still being deployed", d.Generation),
-			Hint: "to see how far it is: isonomia status; to end it: isonomia abort"}
+			Hint: "to see its progress: isonomia status; to cancel it: isonomia abort"}
 	case err != nil:
 		return last, err
 	}
@@ -60,7 +60,8 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	if len(d.Services) > 0 {
 		w.sayf("%s in %s: %s of %s.", w.paint().green("Done"), took, active, oneLine(strings.Join(d.Services, ", ")))
 	} else {
-		w.sayf("%s: generation %d, %s, in %s.", w.paint().green("Settled"), last.Status.Generation, active, took)
+		// Scripts look for the beginning of this line.
+		w.sayf("%s: generation %d succeeded in %s, with %s.", w.paint().green("Settled"), last.Status.Generation, took, active)
 		if urls := renderURLs(last.Status, w.paint()); urls != "" {
 			w.sayf("%s", strings.TrimSpace(urls))
 			w.showVisitors(ctx)
@@ -97,7 +98,11 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 	}
 	if !w.retreat && (ev.Outcome == api.OutcomeRolledBack || ev.Outcome == api.OutcomeAborted) {
 		w.retreat = true
-		show.Line(w.paint().red(strings.ReplaceAll(ev.Outcome, "_", " ")+": "+oneLine(ev.Why)) + "; going back to what ran before.")
+		why := oneLine(ev.Why)
+		if outcome := outcomeText(ev.Outcome); !strings.HasPrefix(why, outcome+" by ") {
+			why = outcome + ": " + why
+		}
+		show.Line(w.paint().red(why) + "; going back to what ran before.")
 	}
 	var doing []string
 	for _, in := range ev.Status.Progress.Waiting {

@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/text/hint"
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -476,6 +477,7 @@ func executable() (string, error) {
 // emit stores an event of this node.
 func (n *Node) emit(e api.Event) {
 	e.At, e.Node = time.Now().UTC(), n.cfg.Name
+	e.Message = wording.Plain(e.Message)
 	if e.System != api.DefaultSystem {
 		e.Message = hint.ForSystem(e.System, e.Message)
 	}

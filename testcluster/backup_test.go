@@ -123,7 +123,7 @@ func TestBackupToADirectory(t *testing.T) {
 	says(t, cli(t, n, "backup", "remote", "add", "far", "file://"+dataDir+"/far"), 0,
 		"will restart default/notes.", "not managed: default/web.", "offsite = false: default/cache", "not seen on n2", "recovery-key")
 	deployed(t, cli(t, n, "recovery-key", key))
-	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 state")
+	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 snapshot")
 
 	var status []api.BackupStatus
 	if err := n.Query(t.Context(), &status, "backup", "status"); err != nil || len(status) != 2 {

@@ -43,6 +43,6 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 	p.prints("user", "echo mine >> /seed/file; : > /theirs/new; cat /seed/file /theirs/orders", "s mine Monday")
 
 	says(t, in(moveIn), 0, "Unchanged")
-	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "goes on with the data that it has on n1")
+	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "starts with the data that it has on n1")
 	p.prints("user", "cat /seed/file", "s mine")
 }

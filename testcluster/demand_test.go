@@ -553,7 +553,7 @@ func TestStoredWhileAsleep_Long(t *testing.T) {
 		t.Helper()
 		home := c.NodeNamed(asleep(t, c, 1).Instances[0].Node)
 		Await(t, "its node to have no files of it", smokeTimeout, func() error {
-			if s := asleep(t, c, 1); !strings.Contains(s.Instances[0].Reason, "its state is snapshot") {
+			if s := asleep(t, c, 1); !strings.Contains(s.Instances[0].Reason, "its data are in snapshot") {
 				return errors.New(s.Instances[0].Reason)
 			}
 			if r := home.Exec(t.Context(), "/bin/ls", dataDir+"/state/default/notes"); r.Failure() == nil {

@@ -55,8 +55,8 @@ func TestTakeOverFallsBack_Long(t *testing.T) {
 	if got := heir.Exec(t.Context(), "/bin/cat", "/tmp/note").Stdout; got != "sound\n" {
 		t.Errorf("it goes on with %q", got)
 	}
-	for _, command := range []string{"events", "history"} {
-		if said := cli(t, from, command, "--json").Stdout; !strings.Contains(said, "snapshot 2 does not load on "+heir.Name+"; its state goes on from snapshot 1") {
+	for command, continues := range map[string]string{"events": "it continues", "history": "its state goes on"} { // the history is as it was stored
+		if said := cli(t, from, command, "--json").Stdout; !strings.Contains(said, "snapshot 2 does not load on "+heir.Name+"; "+continues+" from snapshot 1") {
 			t.Errorf("%s does not name the copy: %s", command, said)
 		}
 	}

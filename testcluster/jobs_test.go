@@ -49,7 +49,7 @@ service %q {
 		}
 	}
 	says(t, cli(t, n, "deploy", "--yes", dir), 0, "Unchanged")
-	says(t, cli(t, n, "run", "brief", "--", "0", "1000"), ExitFailed, "it still ran after 2s")
+	says(t, cli(t, n, "run", "brief", "--", "0", "1000"), ExitFailed, "at its time limit of 2s")
 	says(t, cli(t, n, "run", "reprot"), ExitFailed, `"report"`)
 	deployed(t, cli(t, n, "run", "report", "--no-wait", "--", "0", "1000"))
 	says(t, cli(t, n, "run", "report"), ExitFailed, "runs already")

@@ -26,7 +26,7 @@ func TestDryRunsAndLookingBack_Long(t *testing.T) {
 
 	says(t, cli(t, n, "snapshot", "--dry-run"), 0, "notes stops")
 	says(t, cli(t, n, "restore", "notes", "--dry-run"), 0, "from snapshot 1", "are saved")
-	says(t, cli(t, n, "restore", "notes@9", "--dry-run"), 1, "is not kept")
+	says(t, cli(t, n, "restore", "notes@9", "--dry-run"), 1, "is no longer kept")
 	says(t, cli(t, n, "drain", "n2", "--dry-run"), 0, "Drain n2", "notes")
 	says(t, cli(t, n, "restart", "notes", "--dry-run"), 0, "restart", "Nothing was changed")
 	says(t, cli(t, n, "audit", "--service", "notes"), 0, "snapshot notes: done")

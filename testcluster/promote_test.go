@@ -74,7 +74,7 @@ func TestPromote_Long(t *testing.T) {
 	awaitReplica(t, p.c, p.replica)
 
 	serverOn{p.primary, system}.hang()
-	says(t, cli(t, p.home, append(p.awaitHint("primary_failing", "to you"), "--yes")...), ExitDone, "is deposed", "no acknowledged commit is lost")
+	says(t, cli(t, p.home, append(p.awaitHint("primary_failing", "to you"), "--yes")...), ExitDone, "is demoted", "no acknowledged commit is lost")
 	p.swap()
 	addItem(t, p.home, 1001)
 	awaitReplica(t, p.c, p.replica)

@@ -78,7 +78,7 @@ func TestTakeOverByHand_Long(t *testing.T) {
 	if r.Code != ExitFailed || !strings.Contains(r.Stderr, "--take-over") {
 		t.Errorf("without being told: exit %d, %s%s", r.Code, r.Stdout, r.Stderr)
 	}
-	if r := cli(t, from, "status"); !strings.Contains(r.Stdout, "waits for the node") {
+	if r := cli(t, from, "status"); !strings.Contains(r.Stdout, "no automatic failover") {
 		t.Errorf("status does not say what db waits for:\n%s", r.Stdout)
 	}
 	Await(t, "a take-over", smokeTimeout, func() error { return cli(t, from, "restore", "db", "--take-over", "--yes").Failure() })

@@ -140,7 +140,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	deployed(t, leader.Deploy(Model{Services: []Service{stays, {Name: "pinned", Pin: []string{leader.Name}}}}))
 	settledAnswers(t, c, 4, "1")
-	if e := events(t, now); !noted(e, leader.Name, "sick", said) || !noted(e, leader.Name, "well", "the disk is well again") {
+	if e := events(t, now); !noted(e, leader.Name, "sick", said) || !noted(e, leader.Name, "well", "the disk is healthy again") {
 		t.Errorf("events: %v", e)
 	}
 }

@@ -117,13 +117,13 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 	c, held := s.Custody.Get(state.CustodyKey(system, service, container))
 	switch {
 	case !held:
-		return "nothing knows of it any more", false
+		return "no service uses them any more", false
 	case c.Attempt.From == node: // the take-over may yet fail
 		return "", false
 	case c.Node != node && c.From != node && c.Node != "":
-		return fmt.Sprintf("its state is on %s now", s.NodeName(c.Node)), false
+		return fmt.Sprintf("the service's data are on %s now", s.NodeName(c.Node)), false
 	case c.Node != node && c.From != node: // it is moving from another node
-		return "its state goes elsewhere", false
+		return "the service's data are moving to another node", false
 	case len(instances) > 0 || s.AwaitsConversion(state.CustodyKey(system, service, container)):
 		return "", false // it must still be saved, or is needed if the move fails
 	}

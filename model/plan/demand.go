@@ -80,7 +80,7 @@ func describeDemand(d *state.OnDemand) string {
 	}
 	text := fmt.Sprintf("it runs while it is called, and sleeps after %s", quantity.Duration(d.Idle))
 	if d.Stored {
-		text += ", with its state as a snapshot"
+		text += ", with its data kept as a snapshot"
 	}
 	return text
 }

@@ -114,7 +114,7 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 		return "it is new"
 	}
 	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
-		return fmt.Sprintf("it goes on with its snapshot %d, of %s", snap.Generation, snap.At.Format(time.RFC3339))
+		return fmt.Sprintf("it starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))
 	}
-	return "it goes on with the data that it has on " + s.NodeName(held.Node)
+	return "it starts with the data that it has on " + s.NodeName(held.Node)
 }

@@ -248,7 +248,7 @@ func (l *layout) waits(u unit, id string, allowed []string) bool {
 			return true
 		}
 		if l.awaitsState(s, id) {
-			l.warn("%s on %s waits for %s, which is down: its state is there", s.Name, l.in.State.NodeName(id), l.in.State.NodeName(l.in.custodian(s)))
+			l.warn("%s on %s waits for %s, which is down: its data are there", s.Name, l.in.State.NodeName(id), l.in.State.NodeName(l.in.custodian(s)))
 			return true
 		}
 	}
@@ -714,7 +714,7 @@ func (c *composer) awaitsState(s *config.Service, id string) bool {
 
 func (in Compose) whyWait(s *config.Service, id string) string {
 	if in.custodian(s) == id {
-		return "its state is there, and does not go on from a copy elsewhere (yet)"
+		return "its data are there, and it does not fail over to a snapshot on another node (yet)"
 	}
 	return "no other node may run it"
 }

@@ -182,7 +182,7 @@ func (p *Plan) tellMoves(wanted specs) []string {
 	if moves <= limit && most <= min(limit, state.MovesPerNode) {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d states move: at most %d at once, and %d to one node", moves, limit, min(limit, state.MovesPerNode))}
+	return []string{fmt.Sprintf("the data of %d services move: at most %d at once, and %d to one node", moves, limit, min(limit, state.MovesPerNode))}
 }
 
 // changedPolicies returns the policies that differ from State. A removed policy is returned as the zero policy.

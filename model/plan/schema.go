@@ -73,7 +73,7 @@ func describeMigrations(a, b state.InstanceSpec) string {
 		was = a.Spec.Schema.Count
 	}
 	if n := is.Count - was; n > 1 {
-		return fmt.Sprintf("%d migrations run, up to %s; its state is kept as a snapshot first", n, is.Last)
+		return fmt.Sprintf("%d migrations run, up to %s; a snapshot of its data is taken first", n, is.Last)
 	}
-	return fmt.Sprintf("migration %s runs; its state is kept as a snapshot first", is.Last)
+	return fmt.Sprintf("migration %s runs; a snapshot of its data is taken first", is.Last)
 }

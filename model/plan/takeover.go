@@ -53,7 +53,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case !member || !n.Down:
 		return cmd, 0, "its node is up"
 	case c.Node == "" && heldElsewhere(s, key, c.Snapshot, holder):
-		return cmd, 0, "it is on its way already"
+		return cmd, 0, "its data are already moving"
 	case c.Carrier != "":
 		return cmd, 0, "its data follow their server"
 	case !ever && policy.TakeOver < 0:
@@ -61,7 +61,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
 		return cmd, 0, "only a replica that is in sync takes its place"
 	case !ever:
-		return cmd, 0, "it has no schedule (every) with copies on other nodes"
+		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes; to fail over by hand: isonomia restore " + service + " --take-over"
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):
 		return cmd, 0, "it is not deployed"
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
@@ -77,9 +77,9 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case !ok:
 		return cmd, 0, "no other node that is up has a snapshot of it"
 	case policy.Every > 0 && age > mayLose(policy, wait):
-		return cmd, 0, fmt.Sprintf("the newest usable snapshot elsewhere is of %s, older than twice its schedule", snap.At.UTC().Format(time.RFC3339))
+		return cmd, 0, fmt.Sprintf("the newest usable snapshot elsewhere was taken at %s, and is older than twice its schedule", snap.At.UTC().Format(time.RFC3339))
 	case !n.Fenced:
-		return cmd, 0, "its node is not fenced yet"
+		return cmd, 0, "the cluster is still waiting to see whether the node comes back"
 	}
 	return state.TakeOver{System: system, Service: service, Container: container, Node: holder, Epoch: n.Epoch, Snapshot: snap.Generation, At: now}, wait, ""
 }

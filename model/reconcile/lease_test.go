@@ -122,7 +122,7 @@ func TestWhyNoTakeOver(t *testing.T) {
 		want   string
 	}{
 		{scheduled, func(*modeltest.Cluster) {}, now, "its node is up"},
-		{scheduled, func(c *modeltest.Cluster) { c.Down("n1") }, now, "not fenced yet"},
+		{scheduled, func(c *modeltest.Cluster) { c.Down("n1") }, now, "whether the node comes back"},
 		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, ""},
 		{scheduled + `take_over = "never"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, `take_over = "never"`},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "no schedule"},

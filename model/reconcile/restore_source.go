@@ -28,7 +28,7 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
 		case !r.Managed:
-			return r, &Refusal{Message: service + " has no managed state", Hint: "Add a state block to it."}
+			return r, &Refusal{Message: service + " has no managed state", Hint: "Only the data of a service with a state block get snapshots. Add one to its model."}
 		case r.Obsolete:
 		case r.Phase == state.Active || r.Phase == state.Sleeping:
 			return r, nil
@@ -56,8 +56,8 @@ func KeptSnapshot(s *state.State, component string, generation uint64) (state.Sn
 	if len(have) == 0 {
 		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + service, Hint: "Take one: isonomia snapshot " + service}
 	}
-	return snap, &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("generation %d of %s is not kept", generation, service),
-		Hint: "Kept are " + strings.Join(have, ", ") + "."}
+	return snap, &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("snapshot %d of %s does not exist, or is no longer kept", generation, service),
+		Hint: "Available snapshots: " + strings.Join(have, ", ") + "."}
 }
 
 // sourceOfRestore is KeptSnapshot for a restore. A snapshot that failed its verification must be named by its number.
@@ -91,7 +91,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
 	if err == nil && !snap.Kind().ServesTakeOver() {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
-			Hint: "To go on from that one: " + restoreCommand(snap) + " --take-over"}
+			Hint: "To continue from that one: " + restoreCommand(snap) + " --take-over"}
 	}
 	return snap, err
 }

@@ -51,8 +51,8 @@ func planForCarrier(s *state.State, carrier string, holder state.Node, req Resto
 func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
 	switch snap := p.Source; {
 	case !req.TakeOver:
-		return &Refusal{Message: fmt.Sprintf("the state of %s is on %s, which is down", req.Service, p.Holder.Name),
-			Hint: fmt.Sprintf("To go on elsewhere from generation %d, of %s, without what %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
+		return &Refusal{Message: fmt.Sprintf("the data of %s are on %s, which is down", req.Service, p.Holder.Name),
+			Hint: fmt.Sprintf("To continue on another node from snapshot %d, taken at %s, without what %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
 	case !p.Holder.Fenced:
 		return p.notFenced()
 	case !state.HeldByOther(s, snap, p.Holder.ID):
@@ -85,8 +85,8 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 }
 
 func (p RestorePlan) notFenced() error {
-	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", p.Instance.Service, p.Holder.Name),
-		Hint: fmt.Sprintf("Try again %v after it was marked down.", FenceAfter)}
+	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s: that node has only just gone down", p.Instance.Service, p.Holder.Name),
+		Hint: fmt.Sprintf("Try again %v after the node was marked down.", FenceAfter)}
 }
 
 // LeaseWait says what the lease of a fenced node means for a take-over or a promotion.
@@ -105,7 +105,7 @@ func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	case term == 0 || term == state.Unlimited || force:
 		return LeaseWait{MayRun: term > 0}, nil
 	case term > longestOutwait:
-		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: its lease lasts for %v after that node was fenced", r.Service, p.Holder.Name, term),
+		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: its lease lets it run there for %v after the cluster has given that node up", r.Service, p.Holder.Name, term),
 			Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
 	default:
 		return LeaseWait{Term: term}, nil

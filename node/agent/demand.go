@@ -236,7 +236,7 @@ func (a *Agent) free(ctx context.Context, r state.Instance, here bool) error {
 	if err := m.Delete(ctx, a.instances.of(s, now.InstanceSpec, now.Claim)); err != nil {
 		return err
 	}
-	a.cfg.emit("stored", r.InstanceSpec, "it sleeps, and its state is snapshot %d: its files here are deleted", snap.Generation)
+	a.cfg.emit("stored", r.InstanceSpec, "the service sleeps, and its data are in snapshot %d: its files on this node are deleted", snap.Generation)
 	return nil
 }
 

@@ -288,6 +288,6 @@ func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, 
 	if err != nil {
 		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)
 	}
-	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as generation %d", snap.Generation)
+	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as snapshot %d", snap.Generation)
 	return nil
 }

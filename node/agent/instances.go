@@ -357,7 +357,7 @@ func (i *instances) dumpFinal(ctx context.Context, s *state.State, r state.Insta
 		return d, fmt.Errorf("the disk of %s is full: make room on it (%w); nor can the state be sent to %s as it is: %w", i.cfg.Name, err, s.NodeName(to), sendErr)
 	}
 	i.sentAway.Store(true)
-	i.cfg.emit("sent", r.InstanceSpec, "its state, straight to %s: the disk of %s is full", s.NodeName(to), i.cfg.Name)
+	i.cfg.emit("sent", r.InstanceSpec, "its data, straight to %s: the disk of %s is full", s.NodeName(to), i.cfg.Name)
 	return d, nil
 }
 
@@ -437,10 +437,10 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		return fmt.Errorf("finish restoring generation %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err != nil { // the previous data are better than none
-		i.cfg.emit("restore-failed", r.InstanceSpec, "generation %d of its state: an interrupted restore cannot be finished, so the service keeps its previous data: %v", snap.Generation, err)
+		i.cfg.emit("restore-failed", r.InstanceSpec, "snapshot %d: an interrupted restore cannot be finished, so the service keeps its previous data: %v", snap.Generation, err)
 		return stage.EndRestore()
 	}
-	i.cfg.emit("restored", r.InstanceSpec, "generation %d of its state: a restore that was cut off is finished", snap.Generation)
+	i.cfg.emit("restored", r.InstanceSpec, "snapshot %d: an interrupted restore is now finished", snap.Generation)
 	return stage.EndRestore()
 }
 

@@ -43,7 +43,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		a.lease.set(0) // the next one knows of none
 		if !a.replacingKeeper.Load() {
 			a.cfg.Log.Warn("the keeper is gone; starting another", "err", err)
-			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died, and its services with it; starting them again"})
+			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died (the process that supervises this node's services), and the services with it; starting them again"})
 		}
 		if err := a.cfg.StartKeeper(ctx); err != nil {
 			a.cfg.Log.Error("starting a keeper", "err", err)

@@ -138,7 +138,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		if len(d.Left) > 0 && state.MustMove(s, r.InstanceSpec) {
 			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "it moves without %.500s", strings.Join(d.Left, ", "))
 		}
-		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
+		a.cfg.emit("saved", r.InstanceSpec, "a snapshot of %d bytes in %d files, which added %d bytes to the store, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
 	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
@@ -209,7 +209,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	if a.cfg.States.Taken(r.CustodyKey()) {
 		a.Catalogue.hold(ctx, snap)
 	}
-	a.cfg.emit("restored", r.InstanceSpec, "its state, generation %d, from %s, %d bytes, of which %d were written, in %v",
+	a.cfg.emit("restored", r.InstanceSpec, "snapshot %d, from %s, %d bytes, of which %d were written, in %v",
 		snap.Generation, s.NodeName(snap.Node), snap.Size, l.Written, l.Took.Round(time.Millisecond))
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Restored, Claim: r.Claim, Snapshot: &state.Snapshot{ID: snap.ID}})

@@ -34,9 +34,9 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		return out, err
 	}
 	if err := a.prepareLoad(ctx, s, r.InstanceSpec, snap); disk.IsFull(err) {
-		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w; isonomia df shows what takes it", snap.Generation, r.Service, err)
+		return out, fmt.Errorf("there is no room for snapshot %d of %s beside its present data: %w; isonomia df shows what takes it", snap.Generation, r.Service, err)
 	} else if err != nil {
-		return out, fmt.Errorf("generation %d of %s: %w", snap.Generation, r.Service, err)
+		return out, fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	began := time.Now()
 	var safety state.Snapshot
@@ -52,14 +52,14 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	if err == nil {
 		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
 		out.Omitted = a.Omitted(r, began)
-		was := "there was none"
+		was := "the service had no data before"
 		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
 			was = "damaged data are kept as " + out.SetAside
 		}
 		if out.Safety > 0 {
-			was = fmt.Sprintf("what it was is generation %d", out.Safety)
+			was = fmt.Sprintf("its previous data are snapshot %d", out.Safety)
 		}
-		a.cfg.emit("restored", r.InstanceSpec, "generation %d of its state, by request; %s", out.Generation, was)
+		a.cfg.emit("restored", r.InstanceSpec, "snapshot %d, by request; %s", out.Generation, was)
 	}
 	return out, err
 }
@@ -111,7 +111,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 		return before, 0, err
 	}
 	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
-		err = fmt.Errorf("restore generation %d of %s: %w", snap.Generation, r.Service, err)
+		err = fmt.Errorf("restore snapshot %d of %s: %w", snap.Generation, r.Service, err)
 		if l.Replaced && stage.InPlace() && before.ID == "" { // there is only the way forward
 			return before, 0, err
 		} else if l.Replaced {

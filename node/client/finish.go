@@ -35,7 +35,7 @@ func (c *Client) awaitDeletion(ctx context.Context, d *Deployment) (*api.GC, err
 		gc, err = c.API.GC(ctx, d.garbage)
 	}
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), amended(err, "", "everything is stopped; isonomia gc deletes the states"))
+		return nil, cmp.Or(ctx.Err(), amended(err, "", "everything is stopped; isonomia gc deletes the data"))
 	}
 	return &gc, phrase.NotDeleted(gc)
 }

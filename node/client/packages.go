@@ -45,7 +45,7 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 		}
 	}
 	if s.objects > 0 {
-		c.note(fmt.Sprintf("Sent %s to the node, which lacked %s.", words.ByteSize(s.remote.Sent()), words.Count(s.objects, "object")))
+		c.note(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
 	}
 	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees}, Warnings: s.notes}, nil
 }

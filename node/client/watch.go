@@ -110,7 +110,7 @@ func (w *watcher) adjustmentError() error {
 	if failed.Container == types.Job {
 		return failure(failed, api.CodeFailed, "the job failed", "")
 	}
-	what := fmt.Sprintf("the new %s does not work, and is tried again", failed.Service)
+	what := fmt.Sprintf("the new instance of %s does not work, and is tried again", failed.Service)
 	if slices.ContainsFunc(w.last.Status.Instances, func(in api.Instance) bool { return in.Service == failed.Service && in.Phase == api.PhaseActive }) {
 		what += "; the old instance keeps running"
 	}
@@ -124,7 +124,7 @@ func (w *watcher) outcomeError() error {
 		return nil
 	case api.OutcomeRolledBack:
 		if last.Status.Outcome == api.OutcomeStuck {
-			last.Why = strings.TrimPrefix(last.Why+"; going back is stuck too and being retried", "; ")
+			last.Why = strings.TrimPrefix(last.Why+"; the rollback is stuck too and being retried", "; ")
 		}
 		if last.Service != "" { // it may have disappeared before any status showed it
 			w.failed = &api.Instance{Service: last.Service, Node: last.Node, Output: last.Output}

@@ -75,7 +75,7 @@ func New(cfg Config) *Leader { return &Leader{cfg: cfg} }
 // Lead does the leader's work in one term, until ctx ends with it.
 func (l *Leader) Lead(ctx context.Context, term uint64) {
 	l.cfg.Log.Info("leading", "term", term)
-	l.cfg.Emit(api.Event{Kind: "leader", Message: "this node leads now"})
+	l.cfg.Emit(api.Event{Kind: "leader", Message: "this node is the leader now"})
 	defer l.cfg.Log.Info("not leading any more", "term", term)
 	w := newWatchman(l)
 	var loops sync.WaitGroup
@@ -181,7 +181,7 @@ func Event(s *state.State, c state.Command) api.Event {
 	case state.MarkDown:
 		return api.Event{Kind: "down", Message: "node " + s.NodeName(c.ID) + " is down: " + c.Why}
 	case state.Fence:
-		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is fenced: only services with a longer lease, or with none, may still run there"}
+		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is still down: services with a short lease have stopped there, but others may still be running"}
 	case state.ExpireLeases:
 		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v are over", s.NodeName(c.Node), c.Term)}
 	case state.TakeOver:

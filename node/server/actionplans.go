@@ -89,7 +89,7 @@ func (n *Server) previewOf(ctx context.Context, system, service string, preview 
 func snapshotPlan(s *state.State, r state.Instance, frozen func(*state.State, state.Instance) ([]string, bool)) api.ActionPlan {
 	p := newActionPlan("Take a snapshot of %s on %s", r.Service, s.NodeName(r.Node))
 	if snap, _, stored := state.InStore(s, r); stored {
-		p.stepf("Nothing is copied: %s sleeps, and its state is snapshot %d.", r.Service, snap.Generation)
+		p.stepf("Nothing is copied: %s sleeps, and its data are in snapshot %d.", r.Service, snap.Generation)
 		return p.ActionPlan
 	}
 	switch writers, freezes := frozen(s, r); {
@@ -162,7 +162,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 	r := d.Instance
 	if len(d.Stops) > 0 {
-		p.stepf("What uses %s stops first: %s.", r.Service, servicesOf(s, d.Stops))
+		p.stepf("Services that use %s stop first: %s.", r.Service, servicesOf(s, d.Stops))
 	}
 	if r.Phase == state.Active {
 		p.stepf("%s on %s stops.", r.Service, s.NodeName(r.Node))
@@ -175,7 +175,7 @@ func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 	}
 	p.stepf("They are replaced with those of snapshot %d. If that fails, they stay as they were.", d.Source.Generation)
 	if r.Phase != state.Sleeping {
-		p.stepf("What has stopped starts again.")
+		p.stepf("The stopped services start again.")
 	}
 }
 
@@ -186,7 +186,7 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 		return err
 	}
 	if lease.Term > 0 {
-		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, holder.Name, lease.Term)
+		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, holder.Name, lease.Term)
 	}
 	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.Source.Generation)
 	p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)

@@ -35,19 +35,19 @@ func TestActionPlans(t *testing.T) {
 	}
 
 	home := c.S.NodeName(c.Instance("db").Node)
-	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, func(string) bool { return true })), "Action:move Service:db", "its state moves with it")
+	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, func(string) bool { return true })), "Action:move Service:db", "its data move with it")
 	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, func(string) bool { return false })), "Plans:[]")
 
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: there is no snapshot")
 	says(restore(api.RestoreRequest{Service: "web"}), "refused: web has no managed state")
 	snap := c.AddSnapshot("db", state.Snapshot{ID: "a"})
-	says(restore(api.RestoreRequest{Service: "db"}), "stops first: web", "are saved", "Action:restart Service:db", "Generation:1")
+	says(restore(api.RestoreRequest{Service: "db"}), "stop first: web", "are saved", "Action:restart Service:db", "Generation:1")
 	c.Judge(c.AddSnapshot("solo", state.Snapshot{ID: "b"}), state.VerdictBad)
 	says(restore(api.RestoreRequest{Service: "solo"}), "refused: snapshot 1")
 	says(restore(api.RestoreRequest{Service: "solo", Generation: 1}), "Warnings:[snapshot 1 has failed", "Plans:[]")
 
 	c.Fenced(home)
-	says(restore(api.RestoreRequest{Service: "db"}), "refused: the state of db is on "+home)
+	says(restore(api.RestoreRequest{Service: "db"}), "refused: the data of db are on "+home)
 	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "refused: no node that is up")
 	snap.Holders = []string{"id-n1", "id-n2"}
 	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)

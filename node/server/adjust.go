@@ -139,7 +139,7 @@ func checkRun(r state.Instance) error {
 	case r.Halted != "":
 		return halted(name, r.Halted)
 	case r.Moving() && !r.Run.Open(): // its log has nothing to follow
-		return &api.Error{Code: api.CodeConflict, Where: name, Message: fmt.Sprintf("%s is %s its state", name, r.Phase), Hint: "Try again when that has ended; see isonomia status."}
+		return &api.Error{Code: api.CodeConflict, Where: name, Message: fmt.Sprintf("%s is %s its data", name, r.Phase), Hint: "Try again when that has ended; see isonomia status."}
 	case r.Phase.Alive() || r.Run.Open():
 		return &api.Error{Code: api.CodeConflict, Where: name, Message: name + " runs already", Hint: "Wait for its end: isonomia logs --follow " + name}
 	}

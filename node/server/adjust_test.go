@@ -15,8 +15,8 @@ func TestRefusedRunNamesWhatTheJobDoes(t *testing.T) {
 	}{
 		{state.Sleeping, state.Run{}, ""},
 		{state.Active, state.Run{}, "report runs already"},
-		{state.Saving, state.Run{}, "report is saving its state"},
-		{state.Restoring, state.Run{}, "report is restoring its state"},
+		{state.Saving, state.Run{}, "report is saving its data"},
+		{state.Restoring, state.Run{}, "report is restoring its data"},
 		{state.Restoring, state.Run{Generation: 2}, "report runs already"},
 	} {
 		var r state.Instance

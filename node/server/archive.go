@@ -35,7 +35,7 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	q := r.URL.Query()
 	number, err := strconv.ParseUint(cmp.Or(q.Get(generation), "0"), 10, 64)
 	if err != nil {
-		return state.Snapshot{}, snapshotstore.ID{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a generation", q.Get(generation))}
+		return state.Snapshot{}, snapshotstore.ID{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not the number of a snapshot", q.Get(generation))}
 	}
 	s, _, err := n.stateFor(r)
 	if err != nil {
@@ -123,7 +123,7 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	case err != nil:
 		return nil, err
 	case info.Files == 0:
-		return nil, &api.Error{Code: api.CodeUsage, Message: "the archive has no files", Hint: "An empty state would replace what there is."}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the archive has no files", Hint: "Restoring it would leave the service without data."}
 	}
 	snap, fresh, err := n.cfg.Agent.Catalogue.Add(r.Context(), state.Snapshot{System: inst.System, Service: inst.Service, Container: inst.Container, Type: inst.Spec.Type,
 		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: n.id.ID, At: time.Now().UTC(),

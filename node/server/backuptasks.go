@@ -203,7 +203,7 @@ func (n *Server) awaitTask(ctx context.Context, names []string, task state.Remot
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, &api.Error{Code: api.CodeUnreachable, Message: "stopped waiting; the leader carries the work on", Hint: "See isonomia backup remote list."}
+		return nil, &api.Error{Code: api.CodeUnreachable, Message: "stopped waiting; the leader continues the work", Hint: "See isonomia backup remote list."}
 	}
-	return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader; the next one carries the work on", Hint: "See isonomia members."}
+	return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader; the next one continues the work", Hint: "See isonomia members."}
 }

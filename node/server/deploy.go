@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -239,7 +240,7 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 	if to != 0 {
 		g, ok := s.Generation(system, to)
 		if !ok {
-			return state.Intent{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d of system %q is not kept", to, system), Hint: "See isonomia history."}
+			return state.Intent{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d is not in the history of system %q", to, system), Hint: "See isonomia history."}
 		}
 		number = g.Intent
 	} else if sys.Settled == sys.Intent {
@@ -249,9 +250,9 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 	in, ok := s.Intent(system, number)
 	switch {
 	case number == 0 || !ok:
-		return in, &api.Error{Code: api.CodeNotFound, Message: "there is nothing to go back to", Hint: "See isonomia history; isonomia undeploy takes everything away."}
+		return in, &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to go back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
 	case in.Outcome != state.Settled:
-		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("generation %d never settled (%s)", in.Last, in.Outcome), Hint: "Choose a settled one from isonomia history."}
+		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot roll back to generation %d, which did not succeed (%s)", in.Last, in.Outcome), Hint: "Choose one that succeeded from isonomia history."}
 	}
 	return in, nil
 }
@@ -340,7 +341,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
 	for _, c := range u.plan.Changes {
-		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: c.Pause}
+		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}

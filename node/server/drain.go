@@ -107,7 +107,7 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	}
 	if why := plan.MayLeave(ParseModel, s, node.ID); why != "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
-			Hint: "The state of a service that is not deployed stays where it is: deploy the service elsewhere, or delete its state with isonomia gc."}
+			Hint: "The data of a service that is not deployed stay where they are: deploy the service elsewhere, or delete its data with isonomia gc."}
 	}
 	if err := n.Propose(r.Context(), state.Leave{ID: node.ID, Epoch: node.Epoch}); err != nil {
 		return nil, err

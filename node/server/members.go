@@ -147,7 +147,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	case node.Away > 0:
 		return "its services go on; its agent is to be back by " + node.BackBy.Local().Format(time.TimeOnly)
 	case node.Fenced:
-		return "fenced: only services with a longer lease, or with none, may still run there"
+		return "down: services with a short lease have stopped there, but others may still be running"
 	}
 	return n.sickness(node)
 }

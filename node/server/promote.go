@@ -63,7 +63,7 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 		p.stepf("The primary opens with the data that it has, and waits for no replica.")
 		p.stepf("Each replica is saved as a stray snapshot once its node is up, and is cloned anew.")
 	default:
-		p.stepf("The primary on %s is deposed: it acknowledges no further commit, and its connections are reset.", d.Holder.Name)
+		p.stepf("The primary on %s is demoted: it acknowledges no further commit, and its connections are reset.", d.Holder.Name)
 		p.stepf("The copy on %s becomes the primary, with all databases: %s.", to, p.Promotion.Loss())
 	}
 	p.warnOfLoss(d.RestorePlan)

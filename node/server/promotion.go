@@ -27,7 +27,7 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 		return p.ActionPlan, err
 	}
 	if lease.Term > 0 {
-		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, d.Holder.Name, lease.Term)
+		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, d.Holder.Name, lease.Term)
 	}
 	p.stepf("The replica becomes the primary, with all databases: %s.", promotion.Loss())
 	p.warnOfLoss(d)

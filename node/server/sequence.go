@@ -37,7 +37,7 @@ func hasSettled(answer []byte) precondition {
 	return func(s *state.State) (bool, *api.Error) {
 		in, known := s.Intent(reply.System, reply.Intent)
 		if in.Outcome != state.Settled && (in.Outcome.Final() || !known && s.Systems.At(reply.System).Intent >= reply.Intent) {
-			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("generation %d of system %s ended without settling", reply.Generation, reply.System)}
+			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("generation %d of system %s did not succeed", reply.Generation, reply.System)}
 		}
 		return in.Outcome == state.Settled, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -20,8 +21,12 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
 	}
 	for _, c := range changes[:len(changes)-out.Omitted] {
+		reasons := make([]string, len(c.Reasons))
+		for i, why := range c.Reasons {
+			reasons[i] = wording.Plain(why)
+		}
 		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
-			Reasons: append([]string{}, c.Reasons...)})
+			Reasons: reasons})
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/hint"
+	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -54,9 +55,14 @@ func AddOutage(status *api.Status, o health.Outage) {
 	}
 }
 
-// Hinted adds --system to the commands in a text about a system. The default system is named only if there are others,
-// because some commands then insist on a name.
+// Hinted puts a text about a system into plain words, and adds --system to its commands.
 func Hinted(s *state.State, system, text string) string {
+	return withSystem(s, system, wording.Plain(text))
+}
+
+// withSystem adds --system to the commands in a text. The default system is named only if there are others, because
+// some commands then insist on a name.
+func withSystem(s *state.State, system, text string) string {
 	if system == api.DefaultSystem && s.Systems.Len() <= 1 {
 		return text
 	}

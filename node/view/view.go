@@ -120,10 +120,10 @@ func isOfNewestIntent(s *state.State, r state.Instance) bool {
 // sleepReason returns why a called instance cannot wake yet, or else which snapshot holds its state, or "".
 func sleepReason(s *state.State, r state.Instance) string {
 	if why := state.CanStart(s, r); r.Called && why != "" {
-		return "somebody calls it; " + why
+		return "a client is waiting; " + why
 	}
 	if snap, _, ok := state.InStore(s, r); ok {
-		return fmt.Sprintf("its state is snapshot %d", snap.Generation)
+		return fmt.Sprintf("its data are in snapshot %d", snap.Generation)
 	}
 	return ""
 }
@@ -134,7 +134,7 @@ func trialReason(s *state.State, r state.Instance) string {
 	case r.Obsolete:
 		return state.CanStop(s, r)
 	case r.Trial:
-		return fmt.Sprintf("on trial: it must be well for %v", r.Update.Steady)
+		return fmt.Sprintf("on trial: it must stay healthy for %v", r.Update.Steady)
 	}
 	return ""
 }
@@ -149,9 +149,9 @@ func waitsForNode(s *state.State, r state.Instance) string {
 	}
 	_, wait, why := plan.TakeOverOf(s, r.CustodyKey(), time.Now())
 	if why == "" {
-		return fmt.Sprintf("its state is taken over from a copy once the node has been fenced for %v, if another node can load and run it", wait)
+		return fmt.Sprintf("it fails over to a snapshot if the node stays down for about %v, and another node can load and run it", wait)
 	}
-	return "its state waits for the node: " + why
+	return "no automatic failover so far: " + why
 }
 
 func waitReason(s *state.State, r state.Instance) string {
@@ -186,7 +186,7 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
-	e.Why = Hinted(s, g.System, e.Why)
+	e.Why = withSystem(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
 	return e
 }
 

@@ -171,7 +171,7 @@ func consequences(s *state.State) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf(text, some(slices.Compact(services[text]), shownNames, ", ")))
 	}
 	if s.Cluster.Recovery.Confirmed.IsZero() {
-		warnings = append(warnings, "only the recovery key opens these backups once the cluster is lost, and nobody has confirmed to have it. "+
+		warnings = append(warnings, "only the recovery key opens these backups once the cluster is lost, and nobody has confirmed saving it. "+
 			"Make a new one with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
 	}
 	return warnings
