@@ -77,7 +77,7 @@ func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
 // exit code is returned as an exitStatus.
 func (c *console) attach(req *api.ExecRequest, run func(api.ExecStreams) (int, error)) error {
 	streams := api.ExecStreams{In: c.in, Out: c.out, Errors: c.err}
-	if c.canAsk && c.live {
+	if _, onTerminal := terminal(c.screen); onTerminal && c.canAsk { // a dumb one, too
 		in := int(os.Stdin.Fd())
 		before, err := term.MakeRaw(in)
 		if err != nil {
