@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 
 func newDrillCommand(c *console) *cobra.Command {
 	var req api.DrillRequest
-	var accept bool
+	var accept, fresh bool
 	cmd := &cobra.Command{
 		Use:   "drill SERVICE",
 		Short: "Test that a service comes back from a remote",
@@ -30,6 +31,11 @@ func newDrillCommand(c *console) *cobra.Command {
 			if accept || req.Exempt+req.Watch != "" {
 				return c.acceptShrink(cmd.Context(), client, req)
 			}
+			if fresh {
+				if err := c.backUpForDrill(cmd.Context(), client, req); err != nil {
+					return err
+				}
+			}
 			result, err := c.followDrill(cmd.Context(), client, req)
 			if err != nil {
 				return err
@@ -38,16 +44,33 @@ func newDrillCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
+	cmd.Flags().BoolVar(&fresh, "fresh", false, "first back up the service's system, as isonomia backup run does; that may pause or restart programs")
 	cmd.Flags().BoolVar(&req.Random, "random", false, "take any backup of the service, and not the newest")
 	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
 	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")
 	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "run no drill, but accept the loss of data that the last one found")
 	cmd.Flags().StringVar(&req.Exempt, "exempt", "", "run no drill, but let this `TABLE` shrink from now on, as a queue does")
 	cmd.Flags().StringVar(&req.Watch, "watch", "", "run no drill, but end the exemption of this `TABLE`")
-	for _, flag := range []string{"random", "remote", "node"} {
+	cmd.MarkFlagsMutuallyExclusive("fresh", "random")
+	for _, flag := range []string{"fresh", "random", "remote", "node"} {
 		cmd.MarkFlagsMutuallyExclusive("accept-shrink", "exempt", "watch", flag)
 	}
 	return cmd
+}
+
+// backUpForDrill fails if any part does, for the drill could then pass on an older backup.
+func (c *console) backUpForDrill(ctx context.Context, client *api.Client, req api.DrillRequest) error {
+	c.sayf("  making a backup")
+	report, err := client.RunBackupTask(ctx, api.BackupRun, api.BackupRequest{System: req.System, Name: req.Remote})
+	if err != nil {
+		return err
+	}
+	for _, o := range slices.Concat(report.Snapshots, report.Remotes) {
+		if o.Failure != "" {
+			return &api.Error{Code: api.CodeFailed, Message: "the backup before the drill failed: " + o.Name + ": " + o.Failure, Hint: o.Hint}
+		}
+	}
+	return nil
 }
 
 // followDrill prints each step, and now and then how far a long one is.
