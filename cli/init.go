@@ -190,7 +190,7 @@ func (c *console) stepsAfterInit(dir string) []string {
 }
 
 func (r *initResult) text() string {
-	text := fmt.Sprintf("Found %s.\nWrote %s. The service is called %s.\n", r.Found, strings.Join(r.Written, " and "), r.Service)
+	text := fmt.Sprintf("Found %s.\nWrote %s. The service is called %s.\n", r.Found, strings.Join(r.Written, ", "), r.Service)
 	next := "Read the model, and then"
 	if r.Kind == scaffold.Compose {
 		text, next = fmt.Sprintf("Found %s. It is deployed as it is, so nothing was written.\n", r.Found), "Next"

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/client"
@@ -88,7 +91,11 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 
 // loadModel reads a model, and renders what the parser says for this terminal.
 func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (*client.Model, error) {
-	if project, ok := c.compose.options(dir); ok {
+	project, ok := c.compose.options(dir)
+	if !ok {
+		project.Implied = c.implyCompose(dir)
+	}
+	if ok || project.Implied != "" {
 		return c.loadCompose(ctx, project, opts)
 	} else if len(project.EnvFiles)+len(project.Profiles) > 0 {
 		return nil, usagef("name the Compose file; a model takes --var and --var-file", "--env-file and --profile are only for a Compose file")
@@ -102,6 +109,20 @@ func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOpt
 		fmt.Fprintln(c.err, m.Diagnostics.Text(m.Source, c.width, c.colorErr))
 	}
 	return m, err
+}
+
+// implyCompose returns and shows the Compose file for a directory that has a Dockerfile and no model; otherwise "".
+// Commands that read no model ignore such a directory: its project may be deployed from elsewhere, as another system.
+func (c *console) implyCompose(dir string) string {
+	port, found := scaffold.ExposedPort(os.DirFS(dir))
+	if !found || checkNoModel(dir) != nil {
+		return ""
+	}
+	text := compose.ForDockerfile(port)
+	if !c.json {
+		fmt.Fprintf(c.err, "There is only a Dockerfile, so this stands in for compose.yaml. Save it under that name to add HTTPS, volumes or variables.\n\n%s\n", text)
+	}
+	return text
 }
 
 func (c *console) modelError(invalid *client.ModelError) error {

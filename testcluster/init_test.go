@@ -146,12 +146,20 @@ func TestGeneratedProjects(t *testing.T) {
 			generate(t, n, k.kind).publish(k.path, k.want)
 		})
 	}
-	for _, kind := range []string{"dockerfile", "compose"} {
+	for _, kind := range []string{"dockerfile", "compose", "without-init"} {
 		t.Run(kind, func(t *testing.T) {
 			needs(t, "/usr/bin/buildah", "/bin/busybox")
 			p := generate(t, n, kind)
 			builder := writeModel(t, map[string]string{"buildah": "#!/bin/sh\nexec /usr/bin/buildah --root $0.root --runroot $0.run --storage-driver vfs \"$@\"\n"}, nil)
 			p.env = []string{"ISONOMIA_BUILDER=" + builder + "/buildah", "XDG_CACHE_HOME=" + builder}
+			if kind == "without-init" {
+				deployed(t, p.deploy())
+				Await(t, "the exposed port", smokeTimeout, func() error {
+					const script = `for node in n1 n2; do curl -s $node:8000; done | grep "Hello from an image"`
+					return n.Exec(t.Context(), "/bin/sh", "-c", script).Failure()
+				})
+				return
+			}
 			p.publish("/", "Hello from an image")
 			says(t, p.cli("plan", "--json", p.dir), 0, `"empty": true`)
 			p.write("page", "Hello again")

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -27,4 +28,23 @@ func isBinary(file string) bool {
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, enough))
 	return slices.Contains(head, 0)
+}
+
+// impliedFile stands for Options.Implied in messages.
+const impliedFile = "(the implied compose.yaml)"
+
+// ForDockerfile returns a Compose file that builds and runs its directory. It publishes the port, unless that is 0.
+func ForDockerfile(port int) string {
+	text := "services:\n  app:\n    build: .\n"
+	if port != 0 {
+		text += fmt.Sprintf("    ports: [\"%d:%[1]d\"]\n", port)
+	}
+	return text
+}
+
+func (p *Project) textOf(file string) ([]byte, error) {
+	if file == impliedFile {
+		return []byte(p.implied), nil
+	}
+	return readText(file)
 }

@@ -70,7 +70,7 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 	if text, seen := p.Source.Files[file]; seen {
 		return text
 	}
-	text, err := readText(file)
+	text, err := p.textOf(file)
 	if err != nil {
 		p.add(config.SeverityError, config.Range{}, "", err.Error())
 		return nil

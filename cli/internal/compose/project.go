@@ -34,10 +34,12 @@ type Options struct {
 	EnvFiles []string // instead of .env
 	Profiles []string
 	Environ  []string // as from os.Environ
+	Implied  string   // the text to take for the Compose file, if Dir has none
 }
 
 // Project is a Compose project that was read.
 type Project struct {
+	implied string // the text of impliedFile
 	// FirstTranslation makes the model that release a471ed3 made, where that took the file.
 	FirstTranslation bool
 	// Imports makes directories with data Model.Data, and no packages.
@@ -78,6 +80,9 @@ func Load(ctx context.Context, opts Options) (p *Project) {
 		opts.Dir = filepath.Dir(opts.Files[0])
 	}
 	p.Dir = absolute(opts.Dir)
+	if p.implied = opts.Implied; p.implied != "" {
+		opts.Files = []string{impliedFile}
+	}
 	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" {
 		opts.EnvFiles = []string{dotEnv}
 	}

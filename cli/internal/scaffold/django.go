@@ -25,6 +25,7 @@ func (g Guess) Settings() []byte {
 
 // django completes the guess for a Django project. It returns more names for pip, and the last commands of the build.
 func (p project) django(g *Guess, wsgi string) (install, finish []string) {
+	g.Found = "a Django project (" + wsgi + ")"
 	g.settings = capture(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
 	if g.settings == "" {
 		g.note(wsgi + " names no default settings. Yours must have the hosts in ALLOWED_HOSTS.")
@@ -38,10 +39,13 @@ func (p project) django(g *Guess, wsgi string) (install, finish []string) {
 		settings += p.read(name)
 	}
 	if strings.Contains(settings, "django-insecure-") {
-		g.note("SECRET_KEY is the one for development. Add SECRET_KEY = secret.django-key to env, and set that: isonomia secret --help")
+		g.note("SECRET_KEY is the one for development. Run isonomia secret set django-key, and add SECRET_KEY = secret.django-key to env in the model.")
 	}
 	if !p.opts.Database && strings.Contains(settings, "backends.sqlite3") {
 		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this with --database postgresql.")
+	}
+	if strings.Contains(settings, "MEDIA_ROOT") {
+		g.note("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/guides/VOLUMES.md.")
 	}
 	if strings.Contains(settings, "ManifestStaticFilesStorage") {
 		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + settingsModule}

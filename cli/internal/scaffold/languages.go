@@ -74,7 +74,8 @@ func (p project) python() *Guess {
 	if app.file == "" && install == nil {
 		return nil
 	}
-	if install == nil && app.framework != "" {
+	unpinned := install == nil && app.framework != ""
+	if unpinned {
 		install = []string{app.framework}
 	}
 	if app.server != "" && len(p.processes) == 0 {
@@ -85,11 +86,15 @@ func (p project) python() *Guess {
 	if app.framework == "fastapi" && strings.Contains(p.read(app.file), "FastAPI()") { // arguments can move that page
 		g.health = cmp.Or(g.health, "/openapi.json")
 	}
+	g.wsgi = app.server == "gunicorn"
 	var finish []string
 	if app.framework == "django" {
 		var more []string
 		more, finish = p.django(g, app.file)
 		install = append(install, more...)
+	}
+	if unpinned {
+		g.note("There is no requirements.txt, so each build takes the newest " + app.framework + ". Name versions and other packages after pip install in the model.")
 	}
 	if app.server == "" {
 		g.fixedPort = fixedPort(p.read(app.file))
@@ -192,7 +197,7 @@ func (p project) node() *Guess {
 	}
 	if g.command == "" && len(p.processes) == 0 && manifest.Scripts.Build != "" && p.has("index.html") {
 		g.build = append(g.build, "cp -a dist/. $out")
-		return g.asSite("a static site that npm builds into dist")
+		return p.asSite(g, "a static site that npm builds into dist")
 	}
 	g.build = append(g.build, copySource)
 	return g

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
 	"runtime"
 	"slices"
@@ -62,6 +63,15 @@ func (g *Guess) useProcfile(all []process) {
 	}
 }
 
+// ExposedPort reports whether a project has a Dockerfile, and returns the first port that its last stage exposes, or 0.
+func ExposedPort(files fs.FS) (port int, found bool) {
+	g := project{files: files}.dockerfile()
+	if g == nil {
+		return 0, false
+	}
+	return g.exposed, true
+}
+
 func (p project) dockerfile() *Guess {
 	files := p.find("Dockerfile", "dockerfile", "Containerfile")
 	if len(files) == 0 {
@@ -70,7 +80,7 @@ func (p project) dockerfile() *Guess {
 	const usualPort = 8080
 	lastStage := capture(`(?ims).*^\s*FROM\s(.*)`, p.read(files[0]))
 	exposed := portNumber(capture(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
-	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort), dockerfile: files[0],
+	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort), exposed: exposed, dockerfile: files[0],
 		imageCheck: capture(`(?im)^\s*HEALTHCHECK\s+(--|CMD)`, lastStage) != ""}
 	if exposed == 0 {
 		g.note(fmt.Sprintf("The Dockerfile names no port, so %d is a guess.", usualPort))
@@ -85,13 +95,16 @@ func (p project) static() *Guess {
 		return nil
 	}
 	g := &Guess{dir: path.Dir(pages[0]), leaveOut: []string{".*", "!.well-known"}}
-	return g.asSite("a static site (" + pages[0] + ")")
+	return p.asSite(g, "a static site ("+pages[0]+")")
 }
 
-func (g *Guess) asSite(found string) *Guess {
+func (p project) asSite(g *Guess, found string) *Guess {
 	g.Kind, g.Found, g.requires, g.bin, g.command = Static, found, "python3", "", "python3 -m http.server --bind $HOST $PORT"
+	if g.onlyFiles = p.opts.Host != "" && p.opts.Health == ""; g.onlyFiles {
+		return g
+	}
 	g.health, g.Packages = "/", append(g.Packages, ospackage.Of("python3"))
-	g.note("Python's simple server publishes every file of the package. For a public site use a server such as nginx.")
+	g.note("Python's simple server publishes every file of the package. With --host and no --health, Isonomia serves them itself.")
 	return g
 }
 

@@ -21,9 +21,7 @@ const (
 expose = "cluster" # only its own services can connect to a port, unless that says "public"
 
 service %[1]q {
-%[2]s
-# instances = 2 # each on another node
-}
+%[2]s}
 `
 	example = `type = "process"
 # package = "./app" # a directory with your program
@@ -56,8 +54,7 @@ env = %s
 	ingress = `
 # Every node answers for this host, with HTTPS.
 ingress %s {
-service = %q
-}
+%s}
 `
 	database = `
 service %q {
@@ -77,24 +74,45 @@ var fromModel = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host
 // Model returns the text of ModelFile.
 func (g Guess) Model() []byte {
 	var body, rest string
-	switch g.Kind {
-	case Example:
+	switch {
+	case g.onlyFiles:
+		body = g.packaged(types.Package) + g.buildBlock()
+	case g.Kind == Example:
 		body = fmt.Sprintf(example, g.sharedPort())
-	case Dockerfile:
+	case g.Kind == Dockerfile:
 		body = fmt.Sprintf(image, g.dependsOn(), g.sharedPort(), g.fixedPort, g.env(fmt.Sprint("PORT = ", g.fixedPort)))
 		rest = fmt.Sprintf(imageVariable, g.dockerfile)
 	default:
 		body = g.program(types.Process, "")
 	}
-	if g.opts.Host != "" {
-		rest += fmt.Sprintf(ingress, literal(g.opts.Host), g.Service)
+	if !g.onlyFiles {
+		body += g.healthBlock() + "\n# instances = 2 # each on another node\n"
 	}
-	return config.Format([]byte(fmt.Sprintf(frame, g.Service, body+g.healthBlock()) + rest + g.companions()))
+	if g.opts.Host != "" {
+		rest += fmt.Sprintf(ingress, literal(g.opts.Host), g.route())
+	}
+	return config.Format([]byte(fmt.Sprintf(frame, g.Service, body) + rest + g.companions()))
+}
+
+// route returns the body of the ingress.
+func (g Guess) route() string {
+	name := literal(g.Service)
+	switch {
+	case g.onlyFiles:
+		return "files = " + name + "\ncompress = true\n# fallback = \"index.html\" # for a single-page application\n"
+	case g.wsgi:
+		return "service = " + name + "\nbuffer_requests = \"10MiB\" # under WSGI, a body without a length can arrive empty\n"
+	}
+	return "service = " + name + "\n"
+}
+
+func (g Guess) packaged(typ string) string {
+	return fmt.Sprintf("type = %q\npackage = %q # without what .isonomiaignore names\n", typ, relative(g.PackageDir()))
 }
 
 // program returns the body of a service that runs the command. more are further attributes.
 func (g Guess) program(typ, more string) string {
-	body := fmt.Sprintf("type = %q\npackage = %q # without what .isonomiaignore names\n", typ, relative(g.PackageDir()))
+	body := g.packaged(typ)
 	if g.requires != "" {
 		body += fmt.Sprintf("requires = [%q] # only nodes that have it run the service\n", g.requires)
 	}
@@ -160,7 +178,7 @@ func (g Guess) sharedPort() string {
 }
 
 func (g Guess) lacksCheck() bool {
-	return g.health == "" && !g.noPort && !g.imageCheck && g.Kind != Example
+	return g.health == "" && !g.noPort && !g.imageCheck && !g.onlyFiles && g.Kind != Example
 }
 
 // healthBlock writes no check of the port alone: that is the default, and a block would end the comparison of published versions.
@@ -241,12 +259,15 @@ func (g Guess) runBlock() string {
 	if !g.noPort && g.Kind != Static {
 		env = append(env, "PORT = self.port.http")
 	}
+	if !g.noPort && g.settings != "" {
+		env = append(env, `WEB_CONCURRENCY = "3" # processes; each answers one request at a time`)
+	}
 	for _, variable := range []string{"$HOST", "$LISTEN"} {
 		if !g.noPort && strings.Contains(command, variable) {
 			env = append(env, variable[1:]+" = "+fromModel[variable])
 		}
 	}
-	text := "# The package is read-only. Data belong in $STATE_DIRECTORY.\nrun {\ncommand = " + command + "\n"
+	text := "# The package is read-only. Data belong in $STATE_DIRECTORY, and need state {} to be backed up.\nrun {\ncommand = " + command + "\n"
 	if object := g.env(env...); object != "" {
 		text += "env = " + object + "\n"
 	}

@@ -66,6 +66,9 @@ type Guess struct {
 	leaveOut  []string // what the build makes anew
 
 	dockerfile string
+	exposed    int  // by the Dockerfile
+	onlyFiles  bool // the ingress serves the package, and nothing runs
+	wsgi       bool
 	health     string    // a path that the program seems to answer
 	imageCheck bool      // the Dockerfile has a HEALTHCHECK
 	migrate    string    // for a shell; runs before each new version

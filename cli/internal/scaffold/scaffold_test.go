@@ -85,6 +85,20 @@ func TestHealthAndMigration(t *testing.T) {
 	}
 }
 
+func TestIngressSuitsTheProject(t *testing.T) {
+	t.Parallel()
+	for want, files := range map[string]fstest.MapFS{
+		`buffer_requests = "10MiB"`: tree("manage.py", "", "a/wsgi.py", `setdefault("DJANGO_SETTINGS_MODULE", "a.settings")`),
+		`files    = "site"`:         tree("package.json", `{"scripts": {"build": "vite build"}}`, "index.html", ""),
+		`service = "site"`:          tree("server.js", ""),
+	} {
+		g := Detect(files, "site", Options{Host: "example.org"})
+		if diags := diagnose(g); len(diags) > 0 || !strings.Contains(string(g.Model()), want) {
+			t.Errorf("want %s in:\n%s%+v", want, g.Model(), diags)
+		}
+	}
+}
+
 func TestName(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("a", 62)
