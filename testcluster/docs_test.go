@@ -52,7 +52,7 @@ func TestDocs(t *testing.T) {
 
 func runs(b pages.Block) bool {
 	_, not := b.Notes["not run"]
-	return b.Language == "sh" && !not
+	return b.Language == "sh" && !not && b.Notes[pages.Step] == ""
 }
 
 // follow does what a page says, in order, on three nodes. They form a cluster unless the page makes one.

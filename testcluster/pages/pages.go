@@ -5,6 +5,7 @@
 //	<!-- on: n2 n3 -->               the commands run on these nodes; default n1
 //	<!-- file: shop/services.hcl --> the block is the content of this file
 //	<!-- not run: REASON -->         the commands cannot run in a test
+//	<!-- step: NAME -->              the page has a test of its own, which follows the block under this name
 //	<!-- not a model -->             the block is HCL, but not a model
 package pages
 
@@ -14,6 +15,9 @@ import (
 	"path/filepath"
 	"strings"
 )
+
+// Step is the note of a block that its page's own test follows.
+const Step = "step"
 
 // Block is a fenced code block.
 type Block struct {

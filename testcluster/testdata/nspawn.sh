@@ -52,6 +52,6 @@ status=133 # a reboot
 while [ $status = 133 ]; do
 	status=0
 	systemd-nspawn --quiet --boot --directory "$root" --machine "$name" --register no --keep-unit --console pipe \
-		--link-journal no --resolv-conf off --timezone off --capability CAP_NET_ADMIN,CAP_BPF --system-call-filter 'bpf pidfd_getfd' \
+		--link-journal no --resolv-conf off --timezone off --capability CAP_NET_ADMIN,CAP_BPF --system-call-filter 'bpf pidfd_getfd keyctl' \
 		-- --unit multi-user.target || status=$?
 done
