@@ -44,7 +44,7 @@ func newDrillCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().BoolVar(&fresh, "fresh", false, "first back up the service's system, as isonomia backup run does; that may pause or restart programs")
+	cmd.Flags().BoolVar(&fresh, "fresh", false, "first back up the service's system; its snapshots may pause or restart programs")
 	cmd.Flags().BoolVar(&req.Random, "random", false, "take any backup of the service, and not the newest")
 	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
 	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")

@@ -39,7 +39,7 @@ func (p project) django(g *Guess, wsgi string) (install, finish []string) {
 		settings += p.read(name)
 	}
 	if strings.Contains(settings, "django-insecure-") {
-		g.note("SECRET_KEY is the one for development. Run isonomia secret set django-key, and add SECRET_KEY = secret.django-key to env in the model.")
+		g.note("SECRET_KEY is the one for development. Add SECRET_KEY = secret.django-key to env, and set that: isonomia secret --help")
 	}
 	if !p.opts.Database && strings.Contains(settings, "backends.sqlite3") {
 		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this with --database postgresql.")
