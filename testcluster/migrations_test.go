@@ -63,8 +63,8 @@ func TestMigrations(t *testing.T) {
 	settledAnswers(t, c, 2, "2")
 	w.moreWrites(t, 10)
 	for _, bad := range []string{"DELETE FROM line; INSERT INTO nowhere VALUES (1);", "DELETE FROM line; ALTER TABLE line RENAME TO lost;"} {
-		if r := c.Node(0).DeployDir(migrating(t, "3", good, bad)); r.Code != 4 {
-			t.Fatalf("exit %d, not 4: %s", r.Code, r.Stdout+r.Stderr)
+		if r := c.Node(0).DeployDir(migrating(t, "3", good, bad)); r.Code != 4 || strings.Contains(r.Stderr, "--with-state") {
+			t.Fatalf("exit %d; want 4, and no advice to restore data that are back: %s", r.Code, r.Stdout+r.Stderr)
 		}
 		w.moreWrites(t, 5)
 	}

@@ -13,7 +13,7 @@ import (
 type WayBack struct {
 	System     string
 	Generation uint64   // to go back to
-	Services   []string // with a snapshot from before the deploy
+	Services   []string // with a snapshot from before the deploy, which the automatic rollback has not restored
 }
 
 // WayBackOf returns the way back from an intent that was rolled back or aborted after its programs could start.
@@ -21,18 +21,29 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	failed, _ := s.Intent(system, intent)
 	undoing, _ := s.Intent(system, intent+1)
 	target, kept := s.Intent(system, undoing.Target)
-	if g, _ := s.Generation(system, failed.Last); failed.Kind != state.KindDeploy || undoing.Kind != state.KindAuto || !kept || !g.Opened {
+	g, _ := s.Generation(system, failed.Last)
+	if failed.Kind != state.KindDeploy || undoing.Kind != state.KindAuto || !kept || !g.Opened {
 		return back, false
 	}
 	back = WayBack{System: system, Generation: target.Last}
 	snaps, _ := snapshotsAt(s, system, target)
 	for _, snap := range snaps {
 		if snap.Before > target.Last || snap.Of == target.Last { // one that was taken at a stop has no Before
-			back.Services = append(back.Services, snap.Service)
+			if ok = true; !migrationUndone(s, g, snap) {
+				back.Services = append(back.Services, snap.Service)
+			}
 		}
 	}
 	slices.Sort(back.Services)
-	return back, len(back.Services) > 0
+	return back, ok
+}
+
+// migrationUndone reports whether a generation took data off the timeline of snap, and they have returned to it.
+func migrationUndone(s *state.State, failed state.Generation, snap state.Snapshot) bool {
+	return s.Custody.At(snap.CustodyKey()).NextTimeline() == snap.Timeline && slices.ContainsFunc(failed.Added, func(key string) bool {
+		r := s.Specs.At(key)
+		return r.CustodyKey() == snap.CustodyKey() && r.Spec.Timeline != snap.Timeline
+	})
 }
 
 func (b WayBack) String() string {

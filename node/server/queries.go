@@ -147,7 +147,7 @@ func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, 
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet
 	}
-	if back, ok := plan.WayBackOf(s, system, number); ok {
+	if back, ok := plan.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
 		ev.WayBack = back.String()
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
