@@ -189,10 +189,12 @@ func (a *Agent) watchLapses(ctx context.Context) {
 		_, latest := a.lease.deadlines()
 		s, own, over := a.cfg.Replica.State(), a.leasedUntil(latest), map[string]time.Time{}
 		for key, r := range s.Specs.Refs(a.cfg.Node + "/") {
-			if reconcile.MayRun(s, *r, own) || !a.own.process(key).Running && s.Instances.At(key).Phase != state.Active {
+			phase := s.Instances.At(key).Phase
+			if reconcile.MayRun(s, *r, own) || !a.own.process(key).Running && phase != state.Active {
 				continue
 			}
-			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() {
+			meantToRun := phase == state.Active || phase == state.Starting || phase == state.Lost // one that was stopped has given up its lease
+			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() && meantToRun {
 				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
 			}
 			due := a.instances.othersWrite(*r) && r.Carrier == "" || reconcile.FailsOver(s, *r) && time.Since(over[key]) >= lapsePatience
