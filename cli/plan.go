@@ -165,6 +165,7 @@ func planPauses(plan api.Plan) string {
 	interrupted := map[string]bool{}
 	for _, ch := range plan.Changes {
 		switch {
+		case ch.Job:
 		case ch.Pause != "":
 			interrupted[oneLine(ch.Service)] = true
 			paused = append(paused, fmt.Sprintf("%s (%s)", oneLine(ch.Service), oneLine(ch.Pause)))

@@ -20,7 +20,7 @@ func newSilenceCommand(c *console) *cobra.Command {
 		Use:   "silence [ALERT]",
 		Short: "Hold alerts back for a while",
 		Long: "Hold back one alert, by its id, or all that match the flags. What is still wrong when the silence ends is sent then.\n\n" +
-			"A silenced problem still stops heartbeats.",
+			"A critical problem stops heartbeats even if it is silenced.",
 		Example:           "  isonomia alerts silence --on n3 --for 2h --why 'new disk'\n  isonomia alerts silence --system shop --code snapshot_overdue\n  isonomia alerts silence list",
 		Args:              oneOrNone,
 		ValidArgsFunction: cobra.NoFileCompletions,

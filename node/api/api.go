@@ -367,6 +367,8 @@ type Change struct {
 	Reasons []string `json:"reasons"`
 	// Pause is why clients have to wait while a service restarts or moves; absent if nobody notices.
 	Pause string `json:"pause,omitempty"`
+	// Job is set for a deployed job, which has no clients.
+	Job bool `json:"job,omitempty"`
 	// Index is as in Instance.
 	Index *int `json:"index,omitempty"`
 }

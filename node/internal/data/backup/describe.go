@@ -146,7 +146,7 @@ func describeBackup(remote string, b Backup, damage error) api.Backup {
 func consequences(s *state.State) (warnings []string) {
 	const (
 		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused; offsite = false leaves it out"
-		unmanaged = "not backed up, because their state is not managed: %s. If one keeps data, give it a state block"
+		unmanaged = "not backed up, because they declare no data to manage: %s. If one keeps data, give it a state block"
 		optedOut  = "not backed up, because of offsite = false: %s"
 		carried   = "backed up with their server, despite offsite = false: %s"
 	)
