@@ -8,6 +8,7 @@
 //	ADDRESS      the address at which clients reach it; default: HOST:PORT
 //	JOURNAL      URL of the observer; empty: none
 //	VERSION      reported and served
+//	VOLUME       where to keep the state instead of STATE_DIRECTORY
 //	DEPS         space-separated SERVICE@VERSION=HOST:PORT, tried once at start
 //	MODES        comma-separated misbehaviour, see parseModes
 //	ISONOMIA_SERVICE, ISONOMIA_NODE, ISONOMIA_EPOCH, STATE_DIRECTORY: set by the agent

@@ -75,7 +75,7 @@ func newService(env func(string) string) (*service, error) {
 	}
 	s := &service{host: env("HOST"), port: env("PORT"), modes: m, born: time.Now()}
 	s.observer = strings.TrimPrefix(env("JOURNAL"), "http://")
-	if dir := env("STATE_DIRECTORY"); dir != "" {
+	if dir := cmp.Or(env("VOLUME"), env("STATE_DIRECTORY")); dir != "" {
 		s.state = filepath.Join(dir, "state")
 	}
 	boot := make([]byte, 6)
