@@ -155,7 +155,7 @@ func TestGeneratedProjects(t *testing.T) {
 			if kind == "without-init" {
 				deployed(t, p.deploy())
 				Await(t, "the exposed port", smokeTimeout, func() error {
-					const script = `for node in n1 n2; do curl -s $node:8000; done | grep "Hello from an image"`
+					const script = `for node in n1 n2; do curl -sm 3 $node:3000; done | grep "Hello from an image"`
 					return n.Exec(t.Context(), "/bin/sh", "-c", script).Failure()
 				})
 				return

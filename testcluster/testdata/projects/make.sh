@@ -31,7 +31,7 @@ dockerfile() {
 
 case $1 in
 example) ;;
-without-init) dockerfile && sed -i 's/EXPOSE 80/&00/; s/"-f"/"-fp8000"/' Dockerfile ;;
+without-init) dockerfile && sed -i 's/EXPOSE 80/EXPOSE 3000/; s/"-f"/"-fp3000"/' Dockerfile ;;
 static) echo "Hello from a page" >index.html ;;
 executable) server >serve && chmod +x serve ;;
 script) server >app.py ;;
