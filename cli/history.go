@@ -105,12 +105,8 @@ func newestFirst(entries []api.HistoryEntry) {
 func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "GENERATION", "CHANGE", "AGO", "OUTCOME", "BY", "WHAT AND WHY")
-	succeeded := map[uint64]bool{}
 	for _, e := range entries {
-		succeeded[e.Intent] = succeeded[e.Intent] || e.Outcome == api.OutcomeSettled
-	}
-	for _, e := range entries {
-		if e.Outcome == api.OutcomeSuperseded && succeeded[e.Intent] { // a failover or a drain has only continued that deployment
+		if e.Continued {
 			e.Outcome = api.OutcomeSettled
 		}
 		note := e.Why

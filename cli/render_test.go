@@ -70,7 +70,7 @@ func TestGoldenText(t *testing.T) {
 		{Generation: 11, Base: 10, Intent: 8, Kind: "rollback", At: before(49 * time.Hour), By: "n1", Outcome: "settled", Why: "intent 8 failed"},
 		{Generation: 10, Base: 9, Intent: 8, Kind: "deploy", At: before(49 * time.Hour), By: "bob@laptop", Outcome: "rolled_back", Why: "web on n2: health check answered 500 for 30 s"},
 		{Generation: 9, Intent: 7, Kind: "adapt", At: before(50 * time.Hour), By: "n1", Outcome: "settled", Why: "node n3 is down"},
-		{Generation: 8, Intent: 7, Kind: "deploy", At: before(51 * time.Hour), By: "bob@laptop", Outcome: "superseded"},
+		{Generation: 8, Intent: 7, Kind: "deploy", At: before(51 * time.Hour), By: "bob@laptop", Outcome: "superseded", Continued: true},
 		{Generation: 7, Intent: 6, Kind: "deploy", At: before(51 * time.Hour), By: "bob@laptop", Outcome: "superseded"},
 	}
 	ports := append(samplePlan().Ports, api.Reservation{Service: "proxy", Name: "http", Resource: "ports", Number: 3002, Scope: "shared", NotAnswering: []string{"n2", "n3"}}, api.Reservation{Service: "staff", Name: "self", Resource: "uids", Number: 70000, Scope: "shared"})

@@ -54,6 +54,12 @@ func followTutorial(r *guideReader) {
 	addGroups(left)
 	r.follow("rollback")
 	r.awaitPage(left, groups, append(rows, oldHeading)...)
+	screen := r.screen.String()
+	for _, misleading := range []string{"superseded", "Interrupted: migrate", "not in the model"} {
+		if strings.Contains(screen, misleading) {
+			r.t.Errorf("the reader was told %q", misleading)
+		}
+	}
 	r.finish()
 }
 

@@ -67,3 +67,16 @@ func withoutJobs(all []state.InstanceSpec) []state.InstanceSpec {
 	}
 	return out
 }
+
+// Jobs tells of each service that the plan adds, replaces or removes whether it is a job.
+func (p *Plan) Jobs(s *state.State) map[string]bool {
+	jobs := map[string]bool{}
+	for _, key := range p.Gone {
+		r := s.Specs.At(key)
+		jobs[r.Service] = r.Job
+	}
+	for _, r := range p.Added {
+		jobs[r.Service] = r.Job
+	}
+	return jobs
+}

@@ -148,7 +148,8 @@ func (p *Plan) rewire(old, r state.InstanceSpec) {
 
 func networkChanges(old, r state.InstanceSpec) (reasons []string) {
 	for _, port := range state.SortedKeys(r.Spec.Ports) {
-		if now := r.Publication(port); old.Spec.Ports[port] != 0 && now != old.Publication(port) {
+		now := r.Publication(port)
+		if published := now != "" || !r.Closes(port); published && old.Spec.Ports[port] != 0 && now != old.Publication(port) {
 			reasons = append(reasons, fmt.Sprintf("port %s is published for %s", port, strings.ReplaceAll(cmp.Or(string(now), "tcp udp"), " ", ", ")))
 		}
 		switch systems := r.Admitted(port); {

@@ -232,6 +232,8 @@ type HistoryEntry struct {
 	By         string    `json:"by"`
 	Why        string    `json:"why"`
 	Outcome    string    `json:"outcome"` // running|settled|rolled_back|superseded|aborted|stuck
+	// Continued marks a superseded generation whose deployment has succeeded, and goes on in a later one, as after a failover.
+	Continued bool `json:"continued,omitempty"`
 	// Both come only with changes=1. The oldest generation that is kept may have no Diff.
 	Diff    *GenerationDiff `json:"diff,omitempty"`
 	Failure *DeployFailure  `json:"failure,omitempty"`
@@ -367,7 +369,7 @@ type Change struct {
 	Reasons []string `json:"reasons"`
 	// Pause is why clients have to wait while a service restarts or moves; absent if nobody notices.
 	Pause string `json:"pause,omitempty"`
-	// Job is set for a deployed job, which has no clients.
+	// Job is set for a job that is added, replaced or removed. It has no clients to wait.
 	Job bool `json:"job,omitempty"`
 	// Index is as in Instance.
 	Index *int `json:"index,omitempty"`

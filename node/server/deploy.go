@@ -177,10 +177,6 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 	return planModel(s, system, parsed, d)
 }
 
-func isJob(s *state.State, system, service string) bool {
-	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Job && !r.Obsolete })
-}
-
 // planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled
 // one replaced, or, during a deployment, to the newest settled one.
 func planRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
@@ -211,8 +207,9 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	}
 	u := newChange(s, system, m, plan.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
 		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin, WithdrawsSecrets: len(withdrawn) > 0})
+	jobs := u.plan.Jobs(s)
 	u.plan.StopsBecause(func(c plan.Change) string {
-		if isJob(s, system, c.Service) {
+		if jobs[c.Service] {
 			return "a rollback runs no jobs"
 		}
 		return c.Reasons[0]
@@ -350,9 +347,10 @@ func apiPlan(s *state.State, u change) api.Plan {
 	}
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
+	jobs := u.plan.Jobs(s)
 	for _, c := range u.plan.Changes {
 		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
-		a.Job = isJob(s, p.System, c.Service)
+		a.Job = jobs[c.Service]
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}
