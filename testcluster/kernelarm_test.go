@@ -49,7 +49,8 @@ func TestARM64(t *testing.T) {
 	soak.Only(t)
 	l := newKernelLab(t)
 	debian, programs := qemu.Kernel(t, qemu.ARM64), t.TempDir()
-	runHere(t, "env", "GOARCH=arm64", "CGO_ENABLED=0", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", programs, "..", "./testservice")
+	const unoptimised = "-gcflags=all=-dwarf=false -N -l" // as in make dist-check, whose build cache saves minutes
+	runHere(t, "env", "GOARCH=arm64", "CGO_ENABLED=0", "go", "build", "-buildvcs=false", unoptimised, "-ldflags=-s -w", "-o", programs, "..", "./testservice")
 
 	var root qemu.Initramfs
 	root.File("init", armInit)
