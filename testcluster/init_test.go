@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -122,6 +123,15 @@ func unequalNodes(t *testing.T, n1, n2, worker *Node) {
 	says(t, n1.DeployDir(dir), ExitFailed, "--install hugo n2")
 	install(n2, "hugo", "99")
 	deployed(t, n1.DeployDir(dir))
+
+	const newer = `requires = ["hugo >= 100"]`
+	says(t, n1.DeployDir(model(newer, pin)), ExitRolledBack, "hugo")
+	dir = model("", "service \"web\" {\ntype = \"process\"\nrun { command = [\"hugo\"] }\n"+newer+"\n}\n"+`distribution { pin = { web = ["n1", "n2"] } }`)
+	says(t, cli(t, n1, "plan", dir), 0, "web cannot fail over", "--install hugo n2")
+	install(n2, "hugo", "100")
+	if r := cli(t, n1, "plan", dir); r.Code != 0 || strings.Contains(r.Stdout+r.Stderr, "cannot fail over") {
+		t.Errorf("right after the installation: %s%s", r.Stdout, r.Stderr)
+	}
 }
 
 // TestGeneratedProjects deploys the projects that need a build. It downloads from npm's registry.

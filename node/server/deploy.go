@@ -39,6 +39,8 @@ type change struct {
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
+	// stranded are the warnings of strandedWarnings.
+	stranded []string
 	// public is as in api.Plan.
 	public []state.Reservation
 	// selfContained is as in api.Plan.
@@ -118,7 +120,7 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 	}
 	u := newChange(s, system, m, d)
 	if d.Kind == state.KindDeploy {
-		u.strangers = plan.Strangers(s, system, m)
+		u.strangers, u.stranded = plan.Strangers(s, system, m), strandedWarnings(s, parsed)
 	}
 	if d.Kind == state.KindDeploy && !u.same {
 		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, parsed)...)

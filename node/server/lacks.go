@@ -51,18 +51,48 @@ func withInstallHints(s *state.State, m *config.Model, diags config.Diagnostics)
 		if i < 0 {
 			continue
 		}
-		var packages, nodes []string
-		pins, pinned := m.Distribution.Pin[svc.Name]
-		for _, n := range s.Nodes.All() {
-			if lacks := packagesLacking(svc, n); len(lacks) > 0 && n.Takes() && (!pinned || slices.Contains(pins, n.Name)) {
-				packages, nodes = append(packages, lacks...), append(nodes, n.Name)
-			}
-		}
-		if len(nodes) > 0 {
-			diags[i].Hint = strings.TrimSpace(diags[i].Hint + " To install what is missing: " + ospackage.Command(packages, nodes...))
+		if lack := lackOf(s, m, svc); len(lack.nodes) > 0 {
+			diags[i].Hint = strings.TrimSpace(diags[i].Hint + " " + lack.hint())
 		}
 	}
 	return diags
+}
+
+// strandedWarnings names the services that cannot fail over, because all nodes but one lack a package.
+func strandedWarnings(s *state.State, m *config.Model) (warnings []string) {
+	byCause := map[string][]string{}
+	for _, svc := range m.Services {
+		if lack := lackOf(s, m, svc); len(lack.equipped) == 1 && len(lack.nodes) > 0 && svc.Type != types.Job {
+			cause := "all nodes but " + lack.equipped[0] + " lack a program. " + lack.hint()
+			byCause[cause] = append(byCause[cause], svc.Name)
+		}
+	}
+	for _, cause := range state.SortedKeys(byCause) {
+		warnings = append(warnings, strings.Join(byCause[cause], ", ")+" cannot fail over: "+cause)
+	}
+	return warnings
+}
+
+// packageLack divides the nodes that a service may use into those that lack packages for it, and the equipped ones.
+type packageLack struct{ packages, nodes, equipped []string }
+
+func lackOf(s *state.State, m *config.Model, svc *config.Service) (l packageLack) {
+	pins, pinned := m.Distribution.Pin[svc.Name]
+	for _, n := range s.Nodes.All() {
+		if !n.Takes() || pinned && !slices.Contains(pins, n.Name) {
+			continue
+		}
+		if lacks := packagesLacking(svc, n); len(lacks) > 0 {
+			l.packages, l.nodes = append(l.packages, lacks...), append(l.nodes, n.Name)
+		} else {
+			l.equipped = append(l.equipped, n.Name)
+		}
+	}
+	return l
+}
+
+func (l packageLack) hint() string {
+	return "To install what is missing: " + ospackage.Command(l.packages, l.nodes...)
 }
 
 var packageOfType = map[string]string{types.PostgreSQL: ospackage.PostgreSQL, types.MySQL: "mariadb-server", types.Redis: "redis-server",

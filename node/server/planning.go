@@ -40,7 +40,8 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	u, err := planChange(s, req, schemas)
 	byWorker := access.Node(ctx) != "" && s.Nodes.At(access.Node(ctx)).Role() == state.RoleWorker
-	if errors.As(err, new(composeError)) && !byWorker { // somebody may just have installed what was missing
+	nodesUnfit := errors.As(err, new(composeError)) || len(u.stranded) > 0
+	if nodesUnfit && !byWorker { // somebody may just have installed what was missing
 		n.probeNodes(ctx, s)
 		if newer, readErr := n.readForPlan(ctx); readErr == nil && !sameAttributes(s, newer) {
 			s = withNewSecrets(newer, systemOf(req.System), req.NewSecrets)
@@ -57,7 +58,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.confirmPauses(ctx, s, &u.plan)
-	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
+	u.plan.Warnings = slices.Concat(u.plan.Warnings, u.stranded, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
 	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
 	out := apiPlan(s, u)
 	if out.SQL = sql; req.Kind == state.KindRollback {
