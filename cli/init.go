@@ -110,7 +110,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 	}
 	r.Guess = scaffold.Detect(os.DirFS(dir), filepath.Base(abs), f.Options)
 	if err := r.Check(); err != nil {
-		return r, usagef("correct the flags: see isonomia init --help", "nothing was written: %v", err)
+		return r, usagef("run it in the project's directory, or correct the flags: see isonomia init --help", "nothing was written: %v", err)
 	}
 	if assumed := r.Listening(); assumed != "" {
 		r.Notes = append([]string{assumed}, r.Notes...)

@@ -103,7 +103,7 @@ func TestComposeApps(t *testing.T) {
 	eachApp(t, "anew", appsOn(e), (*runningApp).start)
 }
 
-// moveIn takes the steps of docs/reference/COMPOSE.md, after one try that forgets to stop Docker.
+// moveIn takes the steps of docs/start/MOVING-IN.md, after one try that forgets to stop Docker.
 func (a *runningApp) moveIn(t *testing.T, from dockerEngine, to isonomiaEngine) {
 	project := filepath.Join(binDir, a.name)
 	deployed(t, from.isonomia("plan", "--from-docker", project))

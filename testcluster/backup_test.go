@@ -121,7 +121,7 @@ func TestBackupToADirectory(t *testing.T) {
 	data := writeNotes(t, n)
 	says(t, cli(t, n, "backup", "run"), 1, "there is no remote")
 	says(t, cli(t, n, "backup", "remote", "add", "far", "file://"+dataDir+"/far"), 0,
-		"will restart default/notes.", "not managed: default/web.", "offsite = false: default/cache", "not seen on n2", "recovery-key")
+		"will restart default/notes.", "no data to manage: default/web.", "offsite = false: default/cache", "not seen on n2", "recovery-key")
 	deployed(t, cli(t, n, "recovery-key", key))
 	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 snapshot")
 

@@ -40,7 +40,7 @@ func Read(dir string) (state.Source, error) {
 		src.Files[name] = raw
 	}
 	if len(src.Files) == 0 {
-		return src, Invalid(dir, "there is no model in %q: no *.hcl or *.hcl.json file", dir)
+		return src, Invalid(dir, "there is no model in %q: no *.hcl or *.hcl.json file, compose.yaml or Dockerfile", dir)
 	}
 	return src, nil
 }

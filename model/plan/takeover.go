@@ -49,6 +49,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	n, member := s.Nodes.Get(holder)
 	policy := s.Policy(system, service)
 	wait, ever := takeOverAfter(policy)
+	byHand := "; to fail over by hand: isonomia restore " + service + " --take-over"
 	switch {
 	case !member || !n.Down:
 		return cmd, 0, "its node is up"
@@ -61,11 +62,11 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
 		return cmd, 0, "only a replica that is in sync takes its place"
 	case !ever:
-		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes; to fail over by hand: isonomia restore " + service + " --take-over"
+		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes" + byHand
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):
 		return cmd, 0, "it is not deployed"
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
-		return cmd, 0, "it has no lease there, so it may still be running"
+		return cmd, 0, "it has no lease there, so it may still be running" + byHand
 	}
 	if path := pathHolder(s, system, service, holder); path != "" {
 		return cmd, 0, "it is used together with " + path + ", which only its node has"

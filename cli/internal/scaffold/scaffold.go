@@ -132,7 +132,7 @@ func (g Guess) Check() error {
 	case g.noPort && g.opts.Host+g.opts.Health != "":
 		return errors.New("the Procfile has no line web, so nothing answers requests")
 	case g.Kind == Example && (g.opts.Database || g.opts.Health != ""):
-		return errors.New("no program was found to give a database or a health check")
+		return errors.New("this directory has no program to give a database or a health check")
 	case g.Kind == Static && g.opts.Database:
 		return errors.New("a static site cannot use a database")
 	case g.opts == Options{}:
