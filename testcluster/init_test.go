@@ -125,7 +125,7 @@ func unequalNodes(t *testing.T, n1, n2, worker *Node) {
 	deployed(t, n1.DeployDir(dir))
 
 	const newer = `requires = ["hugo >= 100"]`
-	says(t, n1.DeployDir(model(newer, pin)), ExitRolledBack, "hugo")
+	says(t, n1.DeployDir(model(newer, pin), "--system", "newer"), ExitRolledBack, "hugo")
 	dir = model("", "service \"web\" {\ntype = \"process\"\nrun { command = [\"hugo\"] }\n"+newer+"\n}\n"+`distribution { pin = { web = ["n1", "n2"] } }`)
 	says(t, cli(t, n1, "plan", dir), 0, "web cannot fail over", "--install hugo n2")
 	install(n2, "hugo", "100")
