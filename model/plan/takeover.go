@@ -49,7 +49,6 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	n, member := s.Nodes.Get(holder)
 	policy := s.Policy(system, service)
 	wait, ever := takeOverAfter(policy)
-	byHand := "; to fail over by hand: isonomia restore " + service + " --take-over"
 	switch {
 	case !member || !n.Down:
 		return cmd, 0, "its node is up"
@@ -62,11 +61,11 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
 		return cmd, 0, "only a replica that is in sync takes its place"
 	case !ever:
-		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes" + byHand
+		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes" + byHand(s, key, holder)
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):
 		return cmd, 0, "it is not deployed"
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
-		return cmd, 0, "it has no lease there, so it may still be running" + byHand
+		return cmd, 0, "it has no lease there, so it may still be running" + byHand(s, key, holder)
 	}
 	if path := pathHolder(s, system, service, holder); path != "" {
 		return cmd, 0, "it is used together with " + path + ", which only its node has"
@@ -83,6 +82,15 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 		return cmd, 0, "the cluster is still waiting to see whether the node comes back"
 	}
 	return state.TakeOver{System: system, Service: service, Container: container, Node: holder, Epoch: n.Epoch, Snapshot: snap.Generation, At: now}, wait, ""
+}
+
+// byHand continues a reason against an automatic takeover with what a person can do.
+func byHand(s *state.State, key, holder string) string {
+	if _, ok := takeOverFrom(s, key, s.Custody.At(key), holder); !ok {
+		return "; no other node that is up has a usable snapshot of it, so start " + s.NodeName(holder) + " again"
+	}
+	_, service, _ := state.SplitCustodyKey(key)
+	return "; to fail over by hand: isonomia restore " + service + " --take-over"
 }
 
 // GoesOnFrom returns a text that says from which snapshot a service continues, and that later writes are on the given node only.
