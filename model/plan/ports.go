@@ -379,8 +379,11 @@ func (c *composer) take(r state.Reservation) {
 func (c *composer) assign(s *config.Service, r state.Reservation) {
 	if r.Scope == state.PortFixed {
 		if holder, taken := c.numbers.takenFor(r, r.Number); taken {
-			c.fail(portRange(s, r.Name), fmt.Sprintf("port %d on %s is taken by %s", r.Number, c.in.State.NodeName(r.Node), holder),
-				"Choose another number, or pin the two services to different nodes.")
+			hint := "Choose another number, or pin the two services to different nodes."
+			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; !fixed {
+				hint = fmt.Sprintf(`%s got it automatically. Choose another number, or give the model of %[1]s other ranges, in an ids "ports" block.`, holder)
+			}
+			c.fail(portRange(s, r.Name), fmt.Sprintf("port %d on %s is taken by %s", r.Number, c.in.State.NodeName(r.Node), holder), hint)
 			return
 		}
 		c.take(r)

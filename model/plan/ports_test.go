@@ -72,6 +72,18 @@ func TestSharedAndFixedNumbers(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	})
+	t.Run("fixed where an automatic one is", func(t *testing.T) {
+		c, old := modeltest.NewCluster(t, 1), modeltest.Service("y", modeltest.Port)
+		c.Run(old)
+		both := old + modeltest.Service("z", strings.Replace(fixed, "3000", "8000", 1))
+		if _, diags := c.Compose(both); !diags.HasErrors() || !strings.Contains(diags[0].Hint, "y.http got it automatically") {
+			t.Errorf("%+v", diags)
+		}
+		c.Run(`ids "ports" { private = "9000-9999" }` + "\n" + both)
+		if got, want := c.Ports(), "y@n1=9000 z@n1=8000"; got != want {
+			t.Errorf("after following the hint: got %s, want %s", got, want)
+		}
+	})
 	t.Run("fixed twice on a node", func(t *testing.T) {
 		_, diags := modeltest.NewCluster(t, 1).Compose(modeltest.Service("y", fixed) + modeltest.Service("z", fixed))
 		if !strings.Contains(diags.Error(), "port 3000 on n1 is taken by y.http") {
