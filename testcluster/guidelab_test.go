@@ -50,7 +50,7 @@ func newGuideLab(t *testing.T, host string) *guideLab {
 	for name, command := range map[string]string{"ssh": "ssh", "scp": "scp -O"} { // they would look for their settings in root's home
 		l.check(writeProgram(l.dir+"/"+name, []byte("#!/bin/sh\nexec /usr/bin/"+command+` -F ~/config "$@"`)))
 	}
-	l.ca = acmetest.Start(t, acmetest.Config{Host: ObserverHost, Inside: l.onLaptop, Dial: l.dial})
+	l.ca = acmetest.Start(t, acmetest.Config{Host: ObserverHost, Inside: l.onLaptop, Dial: l.net.dial})
 	bucket := remotetest.NewProxy(t, remotetest.MemoryS3(t))
 	l.env = append([]string{"HOME=" + l.dir, "USER=kim", "PATH=" + l.dir + ":/usr/bin:/bin", "TERM=dumb", "PROMPT_COMMAND=PS1='" + guidePrompt + "'",
 		"AWS_ENDPOINT_URL=http://" + l.serve(bucket)}, bucket.Env...)
@@ -58,11 +58,6 @@ func newGuideLab(t *testing.T, host string) *guideLab {
 }
 
 func (l *guideLab) onLaptop(f func() error) error { return inside(l.net.sw.pid, []space{spaceNet}, f) }
-
-func (l *guideLab) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	err = l.onLaptop(func() error { conn, err = new(net.Dialer).DialContext(ctx, network, address); return err })
-	return conn, err
-}
 
 // serve returns an address at which all machines reach the handler.
 func (l *guideLab) serve(handler http.Handler) string {
@@ -107,7 +102,7 @@ func (l *guideLab) visit(machine, url string, form io.Reader, want ...string) (s
 	request.Header.Set("Referer", url)
 	browser := http.Client{Jar: l.cookies, Timeout: smokeTimeout / 2, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: l.ca.Roots},
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return l.dial(ctx, network, strings.Replace(address, l.host, l.address(machine).String(), 1))
+			return l.net.dial(ctx, network, strings.Replace(address, l.host, l.address(machine).String(), 1))
 		}}}
 	response, err := browser.Do(request)
 	if err != nil {

@@ -80,13 +80,10 @@ func (l *kernelLab) eventually(what string, probe func() error) {
 	l.t.Logf("%s (%.1f s)", what, time.Since(began).Seconds())
 }
 
-func (l *kernelLab) dialIngress(ctx context.Context, network, _ string) (conn net.Conn, err error) {
-	err = inside(l.net.sw.pid, []space{spaceNet}, func() error {
-		dialer := net.Dialer{Timeout: visitTimeout}
-		conn, err = dialer.DialContext(ctx, network, emulatedHost+":443")
-		return err
-	})
-	return conn, err
+func (l *kernelLab) dialIngress(ctx context.Context, network, _ string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
+	defer cancel()
+	return l.net.dial(ctx, network, emulatedHost+":443")
 }
 
 // visit asks a service, which is published as SERVICE.test.

@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -101,6 +102,15 @@ func (n *network) readdress(h *host, address netip.Addr) error {
 addr add %s/%d dev eth0
 route replace default via %s
 `, address, networkBits, ObserverHost))
+}
+
+// dial connects from the observer's address.
+func (n *network) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	err = inside(n.sw.pid, []space{spaceNet}, func() error {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		return err
+	})
+	return conn, err
 }
 
 // listen opens a TCP listener on the observer's address, which every node

@@ -45,18 +45,12 @@ type browsers struct {
 	cached sync.Map // the last addresses of each host, for when the name server is away
 }
 
-func (b *browsers) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	err = inside(b.c.network.sw.pid, []space{spaceNet}, func() error {
-		conn, err = new(net.Dialer).DialContext(ctx, network, address)
-		return err
-	})
-	return conn, err
-}
-
 func (b *browsers) resolve(ctx context.Context, host string) []netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, connectPatience)
 	defer cancel()
-	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return b.dial(ctx, "udp4", b.ca.Resolver) }}
+	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return b.c.network.dial(ctx, "udp4", b.ca.Resolver)
+	}}
 	if addresses, err := resolver.LookupNetIP(ctx, "ip4", host+"."); err == nil {
 		b.cached.Store(host, addresses)
 	}
@@ -78,7 +72,7 @@ func (b *browsers) connect(ctx context.Context, addresses []netip.Addr) (net.Con
 			case <-ctx.Done():
 			}
 			var conn net.Conn
-			if conn, errs[i] = b.dial(ctx, "tcp4", netip.AddrPortFrom(addresses[i].Unmap(), 443).String()); errs[i] != nil {
+			if conn, errs[i] = b.c.network.dial(ctx, "tcp4", netip.AddrPortFrom(addresses[i].Unmap(), 443).String()); errs[i] != nil {
 				return
 			}
 			select {
