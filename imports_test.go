@@ -23,7 +23,7 @@ func (s set) has(name string) bool {
 const (
 	basics      set = "internal/durable internal/locks internal/memo internal/poll internal/version internal/wait internal/locate internal/linux/... internal/text/... "
 	decisions   set = "model/... "
-	nouns       set = "model/state model/budget model/types model/rights model/image model/migration "
+	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage "
 	apiTypes    set = "node/api cli/words "
 	networking  set = "internal/net/... "
 	packing     set = "internal/image/... internal/nix/... internal/upload internal/ignore internal/dumps internal/filecopy snapshotstore/tree "

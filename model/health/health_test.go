@@ -61,6 +61,10 @@ func TestProblems(t *testing.T) {
 			s.S.APITokens = s.S.APITokens.Set("id", state.APIToken{Name: "ci", Created: s.seen.Now.AddDate(0, 0, -daysOld), Expires: s.seen.Now.AddDate(0, 0, daysLeft)})
 		}
 	}
+	hugo := modeltest.Service("web", `requires = ["hugo"]`)
+	lacksHugo := func(nodes ...string) func(*scene) {
+		return func(s *scene) { s.Announce(state.AttrLacks, "hugo", nodes...) }
+	}
 	restarted := func(ago time.Duration) func(*scene) {
 		return func(s *scene) { s.observe("web", Instance{Running: true, Restarts: 4, Started: s.seen.Now.Add(-ago)}) }
 	}
@@ -71,6 +75,9 @@ func TestProblems(t *testing.T) {
 		says        string
 	}{
 		{"all is well", three, func(*scene) {}, nil, ""},
+		{"one node lacks a program", hugo, lacksHugo("n3"), nil, ""},
+		{"all other nodes lack a program", hugo, lacksHugo("n2", "n3"), []Code{NodesUnequipped}, "web cannot fail over: all nodes but n1"},
+		{"nodes beyond a pin lack a program", hugo + modeltest.Pin(`web = ["n1"]`), lacksHugo("n2", "n3"), nil, ""},
 		{"a token that lasts", web, token(60, 30), nil, ""},
 		{"a token near its end", web, token(80, 10), []Code{TokenExpiring}, "the API token ci ends at"},
 		{"a token that has ended", web, token(91, -1), nil, ""},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -39,6 +40,9 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 	}
 	for name := range services {
 		e.checkService(system, name, wanted)
+	}
+	for _, x := range plan.StrandedServices(e.s, wanted.equipment) {
+		e.add(Problem{Code: NodesUnequipped, System: system, Subject: x.Services[0], Message: x.Message(), Hint: x.Install})
 	}
 	e.checkDeployment(system, lastChange)
 }

@@ -17,24 +17,25 @@ type Wanted struct {
 	instances map[string]int      // by service
 	needs     map[string][]string // by service: the services whose addresses it needs
 	unplaced  map[string]string   // see plan.Unplaced; nil if each service has an instance
+	equipment []plan.Equipment
 }
 
 // DependsOnNodes reports whether w says why services have no node. That may change within a generation.
 func (w Wanted) DependsOnNodes() bool { return w.unplaced != nil }
 
-// WantedBy returns what the newest intent of a system asks for. It may parse the model. The result holds for as long as
+// WantedBy returns what the newest intent of a system asks for. It parses the model. The result holds for as long as
 // the system's generation does, unless it DependsOnNodes.
 func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	sys := s.Systems.At(system)
-	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
-		return Wanted{} // a deploy is refused unless everything fits
-	}
 	in, _ := s.Intent(system, sys.Intent)
 	m, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Wanted{} // then no repair can have changed the instances
 	}
-	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}}
+	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: plan.EquipmentForFailover(m, in.Excluded)}
+	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
+		return w // a deploy is refused unless everything fits
+	}
 	for _, service := range m.Services {
 		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // it goes where its users are
 		if onlyUsed || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {

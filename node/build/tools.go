@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/programs"
-	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
+	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"

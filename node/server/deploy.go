@@ -39,8 +39,8 @@ type change struct {
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
-	// stranded are the warnings of strandedWarnings.
-	stranded []string
+	// equipment is what the services of a deploy need on the nodes to which they may fail over.
+	equipment []plan.Equipment
 	// public is as in api.Plan.
 	public []state.Reservation
 	// selfContained is as in api.Plan.
@@ -113,14 +113,14 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 	}
 	m, diags := run()
 	if diags.HasErrors() {
-		return change{}, composeError{invalid(withInstallHints(s, parsed, diags), d.Source)}
+		return change{}, composeError{invalid(plan.WithInstallHints(s, parsed, diags), d.Source)}
 	}
 	if err := checkLoads(s, m.Instances, m.Returns); err != nil && d.Kind == state.KindDeploy {
 		return change{}, err
 	}
 	u := newChange(s, system, m, d)
 	if d.Kind == state.KindDeploy {
-		u.strangers, u.stranded = plan.Strangers(s, system, m), strandedWarnings(s, parsed)
+		u.strangers, u.equipment = plan.Strangers(s, system, m), plan.EquipmentForFailover(parsed, d.Excluded)
 	}
 	if d.Kind == state.KindDeploy && !u.same {
 		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, parsed)...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -40,7 +41,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	u, err := planChange(s, req, schemas)
 	byWorker := access.Node(ctx) != "" && s.Nodes.At(access.Node(ctx)).Role() == state.RoleWorker
-	nodesUnfit := errors.As(err, new(composeError)) || len(u.stranded) > 0
+	nodesUnfit := errors.As(err, new(composeError)) || len(plan.StrandedServices(s, u.equipment)) > 0
 	if nodesUnfit && !byWorker { // somebody may just have installed what was missing
 		n.probeNodes(ctx, s)
 		if newer, readErr := n.readForPlan(ctx); readErr == nil && !sameAttributes(s, newer) {
@@ -58,7 +59,10 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.confirmPauses(ctx, s, &u.plan)
-	u.plan.Warnings = slices.Concat(u.plan.Warnings, u.stranded, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
+	for _, stranded := range plan.StrandedServices(s, u.equipment) {
+		u.plan.Warnings = append(u.plan.Warnings, stranded.Warning())
+	}
+	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
 	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
 	out := apiPlan(s, u)
 	if out.SQL = sql; req.Kind == state.KindRollback {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
-	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
+	"github.com/isonomia-mesh/isonomia/model/ospackage"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
+	"github.com/isonomia-mesh/isonomia/model/ospackage"
 )
 
 const copySource = "cp -a . $out"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/text/ospackage"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
+	"github.com/isonomia-mesh/isonomia/model/ospackage"
 )
 
 // process is a line of a Procfile.
