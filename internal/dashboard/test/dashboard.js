@@ -212,6 +212,13 @@ await step("a node is drained, and all actions are audited", async () => {
   await inspect();
 });
 
+await step("a deployment that a drain has adapted still counts as a success", async () => {
+  const { generation } = JSON.parse(await cluster("history", "--json")).find(({ continued }) => continued);
+  await visit(`${SYSTEM}/history?generation=${generation}`);
+  await see(`Generation ${generation}`, ".history li:has(> .sign[data-tone=good])");
+  await gone("Superseded", ".history");
+});
+
 await step("a large system is folded, and its lists are bounded", async () => {
   await cluster("deploy", "--yes", "--system", "large", LARGE_MODEL);
   await visit("/systems/large");

@@ -12,8 +12,12 @@ import { html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink, useParam, withParams } from "../lib/router.js";
 
+/** A deployment that goes on in a later generation, as after a failover, has succeeded. @param {Api["HistoryEntry"]} entry */
+const shownOutcome = (entry) => (entry.continued ? "settled" : entry.outcome);
+
 /** @param {Api["HistoryEntry"]} entry @param {Api["Status"]} status @param {boolean} alone */
-function generationCard({ generation, kind, at, by, why, outcome, diff, failure }, { system, generation: newest }, alone) {
+function generationCard(entry, { system, generation: newest }, alone) {
+  const { generation, kind, at, by, why, outcome, diff, failure } = entry;
   const href = withParams(systemLink(system, "history"), { generation });
   const changes = diff?.changes.slice(0, alone ? undefined : 5) ?? [];
   const omitted = (diff?.changes.length ?? 0) + (diff?.omitted ?? 0) - changes.length;
@@ -23,7 +27,7 @@ function generationCard({ generation, kind, at, by, why, outcome, diff, failure 
         <div class="push">
           <div class="row wrap">
             <h2><a href=${href}>Generation ${generation}</a></h2>
-            ${generation === newest && tag("Current")}${outcome !== "settled" && badge(outcome)}
+            ${generation === newest && tag("Current")}${shownOutcome(entry) !== "settled" && badge(outcome)}
           </div>
           <p class="muted small">${dotted(by ? `${label(kind)} by ${by}` : label(kind), time(at), diff?.summary)}</p>
         </div>
@@ -44,7 +48,7 @@ export function History({ status }) {
   const history = useQuery("/v1/history", { system: status.system, changes: 1, generation });
   /** @param {Api["HistoryEntry"]} entry */
   const item = (entry) => html`
-    <li key=${entry.generation}>${sign(entry.outcome)}${generationCard(entry, status, Boolean(generation))}</li>
+    <li key=${entry.generation}>${sign(shownOutcome(entry))}${generationCard(entry, status, Boolean(generation))}</li>
   `;
   return [
     generation && link(systemLink(status.system, "history"), "All generations"),
