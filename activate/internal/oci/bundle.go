@@ -74,9 +74,13 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 		root.Binds = append(root.Binds, confine.Bind{From: dir, At: filepath.Join(cgroupMount, controller), ReadOnly: true})
 	}
 	var staged confine.Staged
+	_, group := splitCgroup(b.Cgroup)
 	err = ownthread.Run(func() (err error) {
 		if staged, err = root.Stage(b.path(stageDir), owners); err == nil {
 			err = showOnlyCgroup2(b.Cgroup)
+		}
+		if err == nil {
+			err = keepHomeJoinable(group)
 		}
 		if err == nil {
 			view, err = os.Open("/proc/thread-self/ns/mnt")

@@ -96,3 +96,14 @@ func showOnlyCgroup2(group string) error {
 	}
 	return os.NewSyscallError("mount cgroup2", unix.Mount(mount, cgroupMount, "", unix.MS_BIND, ""))
 }
+
+// keepHomeJoinable keeps a runtime from enabling controllers in the group above the keeper's, if that enables none. It is
+// then the agent's own, and would admit no agent any more. path is the start's group below cgroupMount.
+// The calling thread must have its own mounts.
+func keepHomeJoinable(path string) error {
+	control := filepath.Join(cgroupMount, filepath.Dir(filepath.Dir(path)), "cgroup.subtree_control")
+	if enabled, err := os.ReadFile(control); err != nil || strings.TrimSpace(string(enabled)) != "" {
+		return err
+	}
+	return os.NewSyscallError("mask "+control, unix.Mount(os.DevNull, control, "", unix.MS_BIND, ""))
+}
