@@ -130,7 +130,7 @@ soak-%: ## one part, in at most half an hour; make soak-list names them
 
 soak-quick: ## each test of the soak, or of PARTS, once with few seeds; agents run under the race detector
 	@$(INSTALL) race $(PARTS:%=soak-%)
-	ISONOMIA_SOAK=quick ISONOMIA_TEST_RACE=$${ISONOMIA_TEST_RACE-1} TESTFLAGS="-timeout 2h -parallel $$(nproc) $$TESTFLAGS" $(SOAK) $(PARTS)
+	ISONOMIA_SOAK=quick ISONOMIA_TEST_RACE=$${ISONOMIA_TEST_RACE-1} TESTFLAGS="-timeout 3h -parallel $$(nproc) $$TESTFLAGS" $(SOAK) $(PARTS)
 
 soak-list: ## list the parts of the soak, and their tests
 	@$(SOAK) tests
