@@ -315,6 +315,7 @@ func (d *decision) system(name string) {
 		d.failure(sys, in, failed)
 	case d.unprepared(sys, in):
 	case d.stranded(sys, in):
+	case d.orphanedJob(sys, in):
 	case d.adapt(sys, in):
 	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
