@@ -126,6 +126,7 @@ func TestKeeperIsReplacedInPlace(t *testing.T) {
 			woken.Close()
 		}
 		if kernel {
+			_ = open.SetDeadline(time.Now().Add(time.Minute)) // that of hear has passed on an emulated machine
 			if _, err := open.Write([]byte("still there?")); err != nil {
 				b.Errorf("a connection that was open: %v", err)
 			}
