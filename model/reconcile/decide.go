@@ -346,9 +346,14 @@ func (d *decision) reloading(system string) []state.Instance {
 // SickPatience is how long a deployment waits for a sick node to prepare its instances before it is rolled back.
 const SickPatience = 10 * time.Second
 
+// mayRollBack reports whether an intent is a person's change that has never been complete.
+func mayRollBack(sys state.System, in state.Intent) bool {
+	return !in.Outcome.Final() && in.Kind != state.KindAuto && sys.Settled != in.Number
+}
+
 // unprepared rolls a deployment back if a sick node does not prepare its instances. A sick node may be unable to report the failure.
 func (d *decision) unprepared(sys state.System, in state.Intent) bool {
-	if in.Outcome.Final() || in.Kind == state.KindAuto || sys.Settled == in.Number {
+	if !mayRollBack(sys, in) {
 		return false
 	}
 	if !d.anySick() {

@@ -10,8 +10,7 @@ import (
 // orphanedJob rolls a deployment back if one of its jobs can never start. An adaptation leaves jobs as they are, so that
 // none runs twice; one that has yet to begin then waits for a dependency at the place that it has left.
 func (d *decision) orphanedJob(sys state.System, in state.Intent) bool {
-	deploying := !in.Outcome.Final() && in.Kind != state.KindAuto && sys.Settled != in.Number
-	if g, _ := d.s.Generation(sys.Name, sys.Generation); !deploying || g.Kind == in.Kind {
+	if g, _ := d.s.Generation(sys.Name, sys.Generation); !mayRollBack(sys, in) || g.Kind == in.Kind {
 		return false
 	}
 	isGone := func(on string) bool {
