@@ -4,7 +4,6 @@ package testcluster
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -20,9 +19,7 @@ func composeService(name, placement, keys string) string {
 func newComposeProject(t *testing.T, n *Node, system string) volumeProject {
 	t.Helper()
 	dir := writeModel(t, map[string]string{"notes.txt": "first\n"}, nil)
-	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, isolationImage, dir)
 	return volumeProject{t, n, dir, system}
 }
 

@@ -3,7 +3,6 @@
 package testcluster
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -13,9 +12,7 @@ func TestAgentReturnsAfterAContainerBeganWithoutIt_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	c := real(t, 2, WithoutInvariants())
 	n, dir := c.Node(1), t.TempDir()
-	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, isolationImage, dir)
 	deploy := func(script string) {
 		model := networkedContainer("web", script, "", "") + `distribution { pin = { web = ["n2"] } }`
 		deployed(t, c.Node(0).DeployDir(writeModel(t, map[string]string{"services.hcl": model}, map[string]string{"image.tar": filepath.Join(dir, "image.tar")})))

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -33,9 +32,7 @@ func TestContainerNetwork_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	c := real(t, 2)
 	n, dir := c.Node(0), t.TempDir()
-	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, isolationImage, dir)
 	const serve = "httpd -p $(busybox hostname -i):80 -h /etc; exec busybox nc -ll -p 7 -e "
 	model := networkedContainer("db", serve+"cat", "", "networks = [\"back\"]\naliases = [\"My_DB.local\"]") +
 		networkedContainer("api", serve+"busybox nc ${dep.db.host} 7", "", "networks = [\"back\", \"default\"]\nconnects_to = [\"db\"]") +

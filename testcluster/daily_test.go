@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -105,9 +104,7 @@ func TestDailyCommands_Long(t *testing.T) {
 	if os.Getenv(RaceEnv) != "1" { // that build needs libraries, and cannot stand in
 		image = strings.Replace(image, " sleep ", " ", 1)
 	}
-	if out, err := exec.Command("sh", "-ec", image, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, image, dir)
 	w.logIn(n, "reader")
 	w.logIn(n, "deployer")
 	w.says(`printf 'A=1\nB="2"\n' > .env; isonomia secret import .env`, 0, "A is set", "B is set")

@@ -29,6 +29,14 @@ echo '{"config": {"Entrypoint": ["sh", "-ec"], "Volumes": {"/data": {}}}}' > con
 echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json
 tar -cf image.tar config.json manifest.json layer.tar`
 
+// makeImage runs a script like isolationImage.
+func makeImage(t *testing.T, script, dir string) {
+	t.Helper()
+	if out, err := exec.Command("sh", "-ec", script, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
 const isolationModel = `
 service "store" {
   type      = "image"
@@ -81,9 +89,7 @@ func TestIsolation_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	c := real(t, 2)
 	n, dir := c.Node(0), t.TempDir()
-	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, isolationImage, dir)
 	deploy := func(isolation, node string) {
 		t.Helper()
 		text := strings.NewReplacer("IMAGE", "./image.tar", "ISOLATION", isolation, "NODE", node).Replace(isolationModel)
@@ -182,9 +188,7 @@ func awaitHostname(t *testing.T, n *Node, service, want string) {
 func TestSlowRuntime_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	n, dir := real(t, 1).Node(0), t.TempDir()
-	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, isolationImage, dir)
 	deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `mount -t tmpfs slow /usr/local/sbin; cd /usr/local/sbin
 printf '#!/bin/sh\ncase " $* " in *" create "*) echo >>$0.log; sleep 17 ;; esac\nexec %s "$@"\n' $(ls /usr/*bin/runc | head -1) >runc; chmod +x runc`))
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": `service "web" {
