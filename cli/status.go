@@ -220,6 +220,9 @@ func instanceNote(in api.Instance, now time.Time) string {
 	if in.Reason != "" && !(in.Phase == api.PhaseActive && in.Health == api.HealthHealthy && !in.Obsolete) {
 		parts = append(parts, in.Reason)
 	}
+	if in.Phase == api.PhaseStarting && in.StartWarning != "" {
+		parts = append(parts, in.StartWarning)
+	}
 	if in.Attempts > 1 && in.Phase != api.PhaseActive && !strings.Contains(in.Reason, "attempt") {
 		parts = append(parts, count(in.Attempts, "attempt"))
 	}

@@ -254,9 +254,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	}
 	if r.Spec.Launch.Image && !r.Replicates {
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
-		defer i.warnOfSlowStart(ctx, s, r.InstanceSpec, in)()
 		i.own.mayArm(r.Key)
 	}
+	defer i.warnOfSlowStart(ctx, s, r.InstanceSpec, in)()
 	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
 }
 

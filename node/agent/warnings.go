@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -28,25 +29,38 @@ func (i *instances) tellWarnings(s *state.State, all map[string]Observation) {
 	}
 }
 
-// warnOfSlowStart says why a start goes on after the retries of its check: see plan.StartPatience. Call end after the start.
+// slowStart is when people are told what the health check of a start says, so that they need not wait for its deadline.
+const slowStart = 15 * time.Second
+
+// warnOfSlowStart says why a start takes long, and why it goes on after the retries of its check: see plan.StartPatience.
+// Call end after the start.
 func (i *instances) warnOfSlowStart(ctx context.Context, s *state.State, r state.InstanceSpec, in activate.Instance) (end func()) {
-	usual := plan.StartDeadline(r.Spec, i.healthOf(&r))
 	check, ok := i.modules.of(r.Spec.Type).Module.(activate.HealthChecker)
-	if !ok || in.Spec.StartDeadline <= usual {
+	h := i.healthOf(&r)
+	if !ok || h == nil || r.Replicates {
 		return func() {}
 	}
-	key := startWarning{r.Key, "its check"}
+	key, began, usual := startWarning{r.Key, "its check"}, time.Now(), plan.StartDeadline(r.Spec, h)
 	ctx, cancel := context.WithCancel(ctx)
-	var waiting sync.WaitGroup
-	waiting.Go(func() {
-		if wait.For(ctx, usual); ctx.Err() != nil {
+	warnAfter := func(age time.Duration, outlook string) {
+		if age >= in.Spec.ReadyWithin() {
+			return
+		}
+		if wait.Until(ctx, began.Add(age)); ctx.Err() != nil {
 			return
 		}
 		if err := check.Check(ctx, in); err != nil && ctx.Err() == nil {
-			text := fmt.Sprintf("not healthy after %v: %s. It may be migrating data, so it gets %v; start_deadline sets another time, and isonomia abort ends a deploy",
-				usual, i.withoutSecrets(s, r, err.Error()), in.Spec.StartDeadline)
+			text := fmt.Sprintf("not healthy after %v: %s. %s %v; start_deadline sets another time, and isonomia abort ends a deploy",
+				age, i.withoutSecrets(s, r, err.Error()), outlook, in.Spec.ReadyWithin())
 			i.warnings.Store(key, text)
 			i.cfg.emit("unhealthy", r, "%s", text)
+		}
+	}
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		warnAfter(max(slowStart, h.StartPeriod), "It gets")
+		if in.Spec.StartDeadline > usual {
+			warnAfter(usual, "It may be migrating data, so it gets")
 		}
 	})
 	return func() {

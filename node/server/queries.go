@@ -124,11 +124,11 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// nextLook returns when a watch looks again although State is the same; zero: never. Only its node knows why a container
+// nextLook returns when a watch looks again although State is the same; zero: never. Only its node knows why an instance
 // is slow to start.
 func nextLook(s *state.State, system string) time.Time {
 	const every = 10 * time.Second
-	if s.HasInstanceIn(system, state.Starting, func(r state.Instance) bool { return r.Spec.Launch.Container.Enabled }) {
+	if s.HasInstanceIn(system, state.Starting, func(state.Instance) bool { return true }) {
 		return time.Now().Add(every)
 	}
 	return time.Time{}
