@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// The new version of slow never gets ready, so migrate has not begun when the node of db dies.
-func TestFailoverBeforeAJobEndsTheDeployment_Long(t *testing.T) {
-	const model = `
+// heldJobModel has a job that cannot begin while slow starts, and n1 has /run/cold.
+func heldJobModel(t *testing.T, version string) string {
+	t.Helper()
+	return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(`
 service "db" {
   type = "process"
   run { command = ["sleep", "9999"] }
@@ -19,32 +20,55 @@ service "slow" {
   type = "process"
   run {
     command        = ["sleep", "9999"]
-    env            = { READY = %[1]q }
+    env            = { VERSION = %q }
     start_deadline = "10m"
   }
-  health { command = [%[1]q] }
+  health { command = ["/bin/sh", "-c", "test ! -e /run/cold"] }
 }
 service "migrate" {
   type       = "job"
   depends_on = ["db", "slow"]
   run { command = ["true"] }
 }
-distribution { pin = { db = ["n2", "n3"], slow = ["n1"], migrate = ["n1"] } }`
-	c := real(t, 3)
+distribution { pin = { db = ["n2", "n3"], slow = ["n1"], migrate = ["n1"] } }`, version)}, nil)
+}
+
+// startHeldJob deploys heldJobModel, and lets no further start of slow get ready.
+func startHeldJob(t *testing.T) (c *Cluster, generation uint64, ofDatabase *Node) {
+	t.Helper()
+	c = real(t, 3)
 	c.AwaitVoters(3)
+	deployed(t, c.Node(0).DeployDir(heldJobModel(t, "1")))
+	status := c.AwaitSettled(smokeTimeout, 0)
+	deployed(t, c.Node(0).Exec(t.Context(), "/bin/touch", "/run/cold"))
+	db := slices.IndexFunc(status.Instances, func(i Instance) bool { return i.Service == "db" })
+	return c, status.Generation, c.NodeNamed(status.Instances[db].Node)
+}
+
+func TestFailoverBeforeAJobEndsTheDeployment_Long(t *testing.T) {
+	c, generation, ofDatabase := startHeldJob(t)
 	n := c.Node(0)
-	version := func(check string) string {
-		return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(model, check)}, nil)
-	}
-	deployed(t, n.DeployDir(version("/bin/true")))
-	before := c.AwaitSettled(smokeTimeout, 0)
-	deployed(t, n.DeployDir(version("/bin/false"), "--no-wait"))
-	for _, node := range c.Nodes() {
-		if slices.ContainsFunc(before.Instances, func(i Instance) bool { return i.Service == "db" && i.Node == node.Name }) {
-			node.PowerOff()
-		}
-	}
-	c.AwaitSettled(2*smokeTimeout, before.Generation+2)
-	says(t, cli(t, n, "history"), 0, "rolled back", "migrate did not run")
+	deployed(t, n.DeployDir(heldJobModel(t, "2"), "--no-wait"))
+	ofDatabase.PowerOff()
+	awaitOutput(t, n, "migrate did not run", "history")
+	deployed(t, n.Exec(t.Context(), "/bin/rm", "/run/cold"))
+	c.AwaitSettled(smokeTimeout, generation+2)
+	says(t, cli(t, n, "history"), 0, "rolled back")
 	deployed(t, cli(t, n, "exec", "db", "--", "true"))
+}
+
+func TestFailoverBeforeAJobEndsAManualRun_Long(t *testing.T) {
+	c, generation, ofDatabase := startHeldJob(t)
+	n := c.Node(0)
+	deployed(t, cli(t, n, "restart", "--no-wait", "slow"))
+	awaitOutput(t, n, "starting", "status")
+	ended := make(chan Result, 1)
+	go func() { ended <- cli(t, n, "run", "migrate") }()
+	awaitOutput(t, n, "run migrate", "history")
+	ofDatabase.PowerOff()
+	says(t, <-ended, ExitFailed, "the run of migrate was cut off", "isonomia history")
+	says(t, cli(t, n, "history"), 0, "migrate did not run")
+	deployed(t, n.Exec(t.Context(), "/bin/rm", "/run/cold"))
+	c.AwaitSettled(smokeTimeout, generation+2)
+	deployed(t, cli(t, n, "run", "migrate"))
 }

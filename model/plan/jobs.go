@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -40,12 +42,34 @@ func (c *composer) settleJob(s *config.Service) bool {
 	}
 	c.where[s.Name] = nil
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
-		if c.in.Jobs == JobsStay && old.Job && !old.Obsolete && (old.Phase == state.Done || c.in.Adapt) {
+		if c.in.Jobs == JobsStay && old.Job && !old.Obsolete && (old.Phase == state.Done || c.in.Adapt && !isAbandonedRun(c.in.State, old)) {
 			c.instances[s.Name][old.Slot()] = &old.InstanceSpec
 			c.where[s.Name] = append(c.where[s.Name], old.Node)
 		}
 	}
 	return true
+}
+
+// IsOrphanedJob reports whether a job can never start. An adaptation leaves jobs as they are, so that none runs twice;
+// one that has yet to begin then waits for a dependency at the place that it has left.
+func IsOrphanedJob(s *state.State, r state.Instance) bool {
+	isGone := func(on string) bool {
+		dependency, ok := s.Dependency(on)
+		return !ok || dependency.Obsolete && !dependency.Phase.Alive()
+	}
+	return r.Job && !r.Obsolete && r.Phase == state.Prepared && slices.ContainsFunc(r.DependsOn, isGone)
+}
+
+// DescribeOrphanedJob says what became of such a job.
+func DescribeOrphanedJob(service string) string {
+	return service + " did not run, because a service that it needs left its node first"
+}
+
+// isAbandonedRun reports whether an orphaned job may be dropped. That of a deployment may not: services would start without it.
+func isAbandonedRun(s *state.State, r state.Instance) bool {
+	sys := s.Systems.At(r.System)
+	isManual := r.Run.Open() || sys.Settled == sys.Intent
+	return isManual && IsOrphanedJob(s, r)
 }
 
 // refuseJobs refuses jobs while members have releases that do not know them.

@@ -38,7 +38,12 @@ func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
 	p := Diff(s, in.System, m)
 	p.Retry = nil // an adjustment does not retry failed instances
 	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return c.Action == ActRetry })
-	p.StopsBecause(func(c Change) string { return p.whyLeft(s, c.Service, c.Node) + ", and no other may run it now" })
+	p.StopsBecause(func(c Change) string {
+		if slices.ContainsFunc(s.ServiceInstances(in.System, c.Service), func(r state.Instance) bool { return isAbandonedRun(s, r) }) {
+			return DescribeOrphanedJob(c.Service) + ": run it again"
+		}
+		return p.whyLeft(s, c.Service, c.Node) + ", and no other may run it now"
+	})
 	return p
 }
 
