@@ -37,6 +37,7 @@ const (
 // the caller's own context has ended, the error wraps that context's error instead.
 type Client struct {
 	socket string
+	hint   string // for a node that does not answer
 	http   *http.Client
 	quiet  time.Duration // silence on a stream after which the node is asked whether it lives
 	probe  time.Duration // how long it has to answer then
@@ -49,7 +50,9 @@ type Client struct {
 // NewClient returns a client for the node that listens on socket. It connects with the first request.
 func NewClient(socket string) *Client {
 	dialer := &net.Dialer{Timeout: dialTimeout}
-	return NewClientOver(socket, func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, "unix", socket) })
+	c := NewClientOver(socket, func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, "unix", socket) })
+	c.hint = startHint
+	return c
 }
 
 // NewClientOver returns a client that connects with dial. Errors use socket as the node's name.
@@ -60,7 +63,7 @@ func NewClientOver(socket string, dial func(context.Context) (net.Conn, error)) 
 		IdleConnTimeout:     30 * time.Second,
 		DisableCompression:  true, // of little use: packages are compressed already
 	}
-	return &Client{socket: socket, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout, name: rand.Text(), uploading: new(atomic.Bool), stale: new(atomic.Value)}
+	return &Client{socket: socket, hint: remoteHint, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout, name: rand.Text(), uploading: new(atomic.Bool), stale: new(atomic.Value)}
 }
 
 // Socket is the path that the client was made with.
@@ -218,7 +221,7 @@ func call[T any](ctx context.Context, c *Client, timeout time.Duration, method, 
 // limit ends ctx after timeout or, with noTimeout, when the node no longer answers other requests.
 func (c *Client) limit(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout != noTimeout {
-		return context.WithTimeoutCause(ctx, timeout, slowError(c.socket, timeout))
+		return context.WithTimeoutCause(ctx, timeout, c.slowError(timeout))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	newWatchdog(ctx, c.patient(), cancel) // it ends with ctx
@@ -301,10 +304,13 @@ func (c *Client) translate(ctx context.Context, err error) error {
 	return c.unreachable(err)
 }
 
-const startHint = "start the agent (isonomia agent), or name another node's socket with --node or $ISONOMIA_NODE"
+const (
+	startHint  = "start the agent (isonomia agent), or name another node's socket with --node or $ISONOMIA_NODE"
+	remoteHint = "that node or the network has failed, and a change may still take effect: see isonomia status before you try again"
+)
 
 func (c *Client) unreachable(err error) *Error {
-	e := &Error{Code: CodeUnreachable, Hint: startHint, Where: c.socket}
+	e := &Error{Code: CodeUnreachable, Hint: c.hint, Where: c.socket}
 	switch {
 	case len(c.socket) > maxSocketPath:
 		e.Message = fmt.Sprintf("the socket path %s is longer than %d bytes", c.socket, maxSocketPath)
@@ -325,7 +331,7 @@ func (c *Client) unreachable(err error) *Error {
 }
 
 // slowError is the cause of a deadline that the client set itself.
-func slowError(socket string, d time.Duration) *Error {
-	return &Error{Code: CodeUnreachable, Where: socket, Hint: startHint,
-		Message: fmt.Sprintf("the node at %s did not answer within %s", socket, d)}
+func (c *Client) slowError(d time.Duration) *Error {
+	return &Error{Code: CodeUnreachable, Where: c.socket, Hint: c.hint,
+		Message: fmt.Sprintf("the node at %s did not answer within %s", c.socket, d)}
 }

@@ -292,7 +292,7 @@ func (w *watchdog) run(ctx context.Context, c *Client, cancel context.CancelCaus
 		if w.moved.Swap(false) {
 			continue
 		}
-		probe, stop := context.WithTimeoutCause(ctx, c.probe, slowError(c.socket, c.probe))
+		probe, stop := context.WithTimeoutCause(ctx, c.probe, c.slowError(c.probe))
 		_, err := c.Version(probe)
 		stop()
 		if CodeOf(err) == CodeUnreachable {
