@@ -13,7 +13,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -135,7 +134,7 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 	head, _ := parseSegment(last) // no timeline descends from that of a wrong name
 	var needed []segment
 	if to.Tail == 0 || head != end {
-		needed, err = continuation(base, head, end, history, func(g segment) bool { return l.hasSpooled(to.Lineage, g) })
+		needed, err = continuation(base, head, end, history, func(g segment) bool { return l.awaitsSpool(g) || l.hasSpooled(to.Lineage, g) })
 	}
 	return func(w io.Writer) error {
 		out := tar.NewWriter(w)
@@ -170,7 +169,7 @@ func (l Layout) history(of segment) (text string, ends []segment, err error) {
 }
 
 func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {
-	b, err := statedir.ReadFile(l.spooled(lineage, g), segmentSize)
+	b, err := l.readSegment(lineage, g)
 	if err != nil {
 		return err
 	}

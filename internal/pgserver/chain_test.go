@@ -90,10 +90,18 @@ func TestChainRecovers_Long(t *testing.T) {
 		ok(err)
 		untar(chain, func(w io.Writer) error { return s.BaseBackup(ctx, w) })
 		ask("INSERT INTO public.t VALUES (2)")
+		middle, err := s.Cut(ctx)
+		ok(err)
 		between = time.Now()
 		ask("INSERT INTO public.t VALUES (3)")
 		end, err = s.Cut(ctx)
 		ok(err)
+		overlooked, _ := parseSegment(middle.Segment)
+		ok(os.Remove(s.spooled(middle.Lineage, overlooked)))
+		if _, err := s.WAL(begin.Segment, begin.Segment, end); !errors.Is(err, engine.ErrGap) {
+			t.Errorf("a segment that the spool has lost: %v", err)
+		}
+		ok(os.Remove(s.archiveStatus(overlooked, ".done"))) // as on a standby whose primary died just after it
 		wal, err := s.WAL(begin.Segment, begin.Segment, end)
 		ok(err)
 		if size := untar(chain, wal); size > 1<<20 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 )
 
@@ -67,6 +68,29 @@ func (l Layout) spooled(lineage string, g segment) string {
 func (l Layout) hasSpooled(lineage string, g segment) bool {
 	info, err := os.Lstat(l.spooled(lineage, g))
 	return err == nil && info.Size() == segmentSize
+}
+
+// awaitsSpool reports whether the server has yet to copy a finished segment. A standby that lost its primary at the very end
+// of one does so only at a later checkpoint. Ask before hasSpooled: the segment may be on its way.
+func (l Layout) awaitsSpool(g segment) bool {
+	_, marked := os.Lstat(l.archiveStatus(g, ".done"))
+	_, present := os.Lstat(filepath.Join(l.Data(), walDir, g.String()))
+	return errors.Is(marked, os.ErrNotExist) && present == nil
+}
+
+// archiveStatus returns the file by which the server marks a segment as ".ready" or ".done".
+func (l Layout) archiveStatus(g segment, suffix string) string {
+	return filepath.Join(l.Data(), walDir, "archive_status", g.String()+suffix)
+}
+
+// readSegment returns a finished segment.
+func (l Layout) readSegment(lineage string, g segment) ([]byte, error) {
+	if l.awaitsSpool(g) {
+		if content, err := l.readWAL(g); !errors.Is(err, os.ErrNotExist) {
+			return content, err
+		}
+	}
+	return statedir.ReadFile(l.spooled(lineage, g), segmentSize)
 }
 
 // PruneSpool removes the segments of other lineages, and those up to the one that archived names for the data's lineage. It

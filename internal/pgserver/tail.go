@@ -37,7 +37,7 @@ func (l Layout) CutWithin(ctx context.Context) (engine.Cut, error) {
 	whole := segment{present.timeline, present.number - 1}
 	c.Segment = whole.String()
 	return c, l.awaitArchiver(ctx, whole, func() bool { // a chain may have it already, and then the spool has not
-		_, err := os.Lstat(filepath.Join(l.Data(), walDir, "archive_status", c.Segment+".ready"))
+		_, err := os.Lstat(l.archiveStatus(whole, ".ready"))
 		return errors.Is(err, fs.ErrNotExist)
 	})
 }
@@ -61,18 +61,24 @@ func markWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (present se
 
 // readTail returns the file and the content of a cut's tail, which follows the segment whole. Flushed WAL never changes.
 func (l Layout) readTail(whole segment, end engine.Position) (name string, content []byte, err error) {
-	name = path.Join(walDir, segment{whole.timeline, whole.number + 1}.String())
-	content, err = l.readData(name, segmentSize)
+	next := segment{whole.timeline, whole.number + 1}
+	if content, err = l.readWAL(next); err != nil {
+		return "", nil, err
+	}
+	return path.Join(walDir, next.String()), content[:end%segmentSize], nil
+}
+
+// readWAL reads a segment from the directory of a running server.
+func (l Layout) readWAL(g segment) ([]byte, error) {
+	name := path.Join(walDir, g.String())
+	content, err := l.readData(name, segmentSize)
 	if err == nil { // the server renames a file before it uses it again
 		_, err = os.Lstat(filepath.Join(l.Data(), name))
 	}
 	if err == nil && len(content) != segmentSize {
 		err = fmt.Errorf("%s has only %d bytes", name, len(content))
 	}
-	if err != nil {
-		return "", nil, err
-	}
-	return name, content[:end%segmentSize], nil
+	return content, err
 }
 
 // chainEnd returns the position that a recovery of the chain in PGDATA must reach. whole is the segment that endFile names.
