@@ -428,29 +428,33 @@ func TestSlowAnswerIsNoWrongOrder(t *testing.T) {
 
 // An instance that served when its node was given up is restarted there until its successor is ready.
 func TestRestartOfAReplacedInstance(t *testing.T) {
-	second := func(n int64) time.Time { return time.Unix(n, 0) }
+	ends := map[string]string{faultAgentKilled: agentStarted, faultPowerOff: agentStarted, faultPowerFails: agentStarted,
+		faultFrozen: faultThawed, faultCutOff + "n2": faultHealed, faultUnplugged: faultPluggedIn}
 	for _, k := range []struct {
 		name             string
-		back             int64  // seconds; the agent is killed at 10
+		back             int64  // seconds; the fault is at 10
 		version, stopped string // of the second process; the boot that is told to stop in the end
 		excused          bool
 	}{
 		{"its node was given up", 15, "1", "top2", true},
-		{"its agent was back at once", 11, "1", "top2", false},
+		{"its node was back at once", 11, "1", "top2", false},
 		{"it is a new version", 15, "2", "top2", false},
 		{"nothing replaces it", 15, "1", "other", false},
 	} {
-		bad := startOrder(Observation{Events: []Event{
-			{Seq: 1, At: second(1), Kind: EventReady, Service: "app", Node: "n1", Boot: "app1", Epoch: "2"},
-			{Seq: 2, At: second(2), Kind: EventReady, Service: "top", Version: "1", Node: "n1", Boot: "top1", Epoch: "3"},
-			{Seq: 3, At: second(9), Kind: EventStop, Service: "app", Node: "n1", Boot: "app1", Epoch: "2"},
-			{Seq: 4, At: second(10), Kind: EventFault, Node: "n1", Detail: faultAgentKilled},
-			{Seq: 5, At: second(k.back), Kind: EventFault, Node: "n1", Detail: agentStarted},
-			{Seq: 6, At: second(18), Kind: EventStart, Service: "top", Version: k.version, Node: "n1", Boot: "top2", Epoch: "9", Deps: []Dep{{Service: "app"}}},
-			{Seq: 7, At: second(25), Kind: EventStop, Service: "top", Version: k.version, Node: "n1", Boot: k.stopped, Epoch: "9"},
-		}})
-		if (len(bad) == 0) != k.excused {
-			t.Errorf("%s: %v", k.name, bad)
+		for fault, itsEnd := range ends {
+			bad := startOrder(Observation{Events: []Event{
+				{Seq: 1, At: second(1), Kind: EventReady, Service: "app", Node: "n1", Boot: "app1", Epoch: "2"},
+				{Seq: 2, At: second(2), Kind: EventReady, Service: "top", Version: "1", Node: "n1", Boot: "top1", Epoch: "3"},
+				{Seq: 3, At: second(8), Kind: EventStart, Service: "top", Version: "3", Node: "n1", Boot: "beside", Epoch: "4"},
+				{Seq: 4, At: second(9), Kind: EventStop, Service: "app", Node: "n1", Boot: "app1", Epoch: "2"},
+				{Seq: 5, At: second(10), Kind: EventFault, Node: "n1", Detail: fault},
+				{Seq: 6, At: second(k.back), Kind: EventFault, Node: "n1", Detail: itsEnd},
+				{Seq: 7, At: second(18), Kind: EventStart, Service: "top", Version: k.version, Node: "n1", Boot: "top2", Epoch: "9", Deps: []Dep{{Service: "app"}}},
+				{Seq: 8, At: second(25), Kind: EventStop, Service: "top", Version: k.version, Node: "n1", Boot: k.stopped, Epoch: "9"},
+			}})
+			if (len(bad) == 0) != k.excused {
+				t.Errorf("%s, %s: %v", fault, k.name, bad)
+			}
 		}
 	}
 }

@@ -5,35 +5,10 @@ package testcluster
 import (
 	"slices"
 	"strings"
-	"time"
 )
 
 // faultsThatSpare leave the services of a node alone. After any other fault, a dependent on that node proves nothing.
 var faultsThatSpare = []string{faultAgentKilled, faultAgentStopped, faultAgentFrozen, faultThawed, agentStarted}
-
-// The words of fault events that checks use.
-const (
-	faultAgentKilled  = "agent killed"
-	faultAgentStopped = "agent stopped"
-	faultAgentFrozen  = "agent frozen"
-	faultThawed       = "thawed"
-	faultKeeperKilled = "keeper killed"
-	faultPowerOff     = "power off"
-	agentStarted      = "agent started"
-	faultPartition    = "partition"
-	faultCutOff       = "cut off from "
-	faultDeaf         = "does not hear "
-	faultHealed       = "healed"
-	faultAddress      = "address is "
-)
-
-// mayBeLost is how long an agent may be silent before its cluster may give up its node's services: three seconds by
-// design, less some lateness. The time is only used to excuse violations.
-const mayBeLost = 2 * time.Second
-
-// leaseTime is how long a node may run an exclusive service after it asked for the lease. The time is only used to
-// excuse violations.
-const leaseTime = 6 * time.Second
 
 // oneHolder: of two processes of one exclusive service, the first does not act again once the second has begun. A whole
 // node that slept in between may act once more, if its claim is older: no lease can prevent that.
@@ -138,10 +113,13 @@ func (h *history) unansweredWithoutAFault(start Event, d Dep) bool {
 // servesOn reports whether a start is the restart of a replaced instance whose node was given up and came back. State counts
 // it as active again, under a new claim, until it is its turn to stop. So it passes no gate: see state.servesOn.
 func (h *history) servesOn(start Event) bool {
-	return h.ends[end{start.Boot, EventStop}] > 0 && slices.ContainsFunc(h.ready[named{start.Service, start.Version}], func(former Event) bool {
-		return former.Node == start.Node && former.Seq < start.Seq && !h.ended(former, start.Seq, EventStop) &&
-			!h.replaced(former, start.Seq) && h.silent(start.Node, former.Seq, start.Seq)
-	})
+	isReplacedLater := h.ends[end{start.Boot, EventStop}] > 0
+	for _, former := range slices.Backward(h.ready[named{start.Service, start.Version}]) {
+		if former.Node == start.Node && former.Seq < start.Seq {
+			return isReplacedLater && !h.ended(former, start.Seq, EventStop) && h.silent(start.Node, former.Seq, start.Seq)
+		}
+	}
+	return false
 }
 
 // replacedInPlace reports whether a later process of the service has the same address, and had not ended at an event. A start that
@@ -231,9 +209,9 @@ func (h *history) lostItsAddress(stop Event) (lost bool) {
 // which process depends on which. So it stops them all at once: see Deaths in docs/internals/DESIGN.md.
 func (h *history) wasLeftBehind(stop Event) bool {
 	started := h.lastStart[stop.claim()]
-	return slices.ContainsFunc(h.faults[stop.Node], func(back Event) bool {
-		return (back.Detail == agentStarted || back.Detail == faultThawed) && started < back.Seq && back.Seq < stop.Seq &&
-			stop.At.Sub(back.At) < leaseTime && h.silent(stop.Node, back.Seq-1, back.Seq+1)
+	return slices.ContainsFunc(h.outages(stop.Node, stop), func(o outage) bool {
+		endedMeanwhile := started < o.end.Seq && o.end.Seq < stop.Seq
+		return endedMeanwhile && o.endedWithinALeaseOf(stop) && o.mayLoseTheNode()
 	}) && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool { return e.Seq > started && e.Node != stop.Node })
 }
 
@@ -280,48 +258,4 @@ func (h *history) spokenByTheDead(e Event) bool {
 		}
 	}
 	return dead
-}
-
-// leaseOver reports whether the agent of e's node was away or cut off for so long that its lease may be over. The keeper then ends
-// all exclusive services, in any order.
-func (h *history) leaseOver(e Event) bool {
-	away, cut := false, false
-	for _, f := range h.faults[e.Node] {
-		switch {
-		case f.Seq > e.Seq:
-			return away || cut
-		case slices.Contains([]string{faultAgentKilled, faultAgentStopped, faultAgentFrozen}, f.Detail):
-			away = away || e.At.Sub(f.At) >= mayBeLost
-		case f.Detail == agentStarted || f.Detail == faultThawed:
-			away = away && e.At.Sub(f.At) < leaseTime
-		case f.Detail == faultPartition || strings.HasPrefix(f.Detail, faultCutOff) || strings.HasPrefix(f.Detail, faultDeaf):
-			cut = cut || e.At.Sub(f.At) >= mayBeLost
-		case f.Detail == faultHealed:
-			cut = cut && e.At.Sub(f.At) < leaseTime
-		}
-	}
-	return away || cut
-}
-
-// silent reports whether a node's agent was away for so long, within a part of the journal, that its instances may have
-// counted as lost.
-func (h *history) silent(node string, from, to int) bool {
-	var since time.Time
-	for _, e := range h.faults[node] {
-		if e.Seq >= to {
-			break
-		}
-		switch e.Detail {
-		case faultAgentKilled, faultAgentStopped, faultAgentFrozen:
-			if since.IsZero() {
-				since = e.At
-			}
-		case agentStarted, faultThawed:
-			if e.Seq > from && !since.IsZero() && e.At.Sub(since) >= mayBeLost {
-				return true
-			}
-			since = time.Time{}
-		}
-	}
-	return !since.IsZero() && h.at(to).Sub(since) >= mayBeLost
 }

@@ -66,7 +66,7 @@ func (n *Node) StopGracefully() {
 // PowerFails tells the agent, as init would, that its machine is about to end, and waits until it has stopped everything.
 func (n *Node) PowerFails() {
 	n.c.t.Helper()
-	if err := n.endAgent(syscall.SIGPWR, "power fails"); err != nil {
+	if err := n.endAgent(syscall.SIGPWR, faultPowerFails); err != nil {
 		n.c.t.Fatalf("switch off %s: %v", n.Name, err)
 	}
 }
@@ -120,7 +120,7 @@ func (n *Node) FreezeAgent() {
 // Freeze stops everything on the node, each process at about the same instant.
 func (n *Node) Freeze() {
 	n.c.t.Helper()
-	n.freeze(n.machine.signalAll, func(Process) bool { return true }, "frozen")
+	n.freeze(n.machine.signalAll, func(Process) bool { return true }, faultFrozen)
 }
 
 // freeze returns when all processes that it stops have really stopped: SIGSTOP itself does not wait for that.

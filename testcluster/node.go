@@ -161,10 +161,10 @@ func (n *Node) defaultRoute(verb string) {
 }
 
 // Unplug takes the cable out: the node loses the carrier.
-func (n *Node) Unplug() { n.c.t.Helper(); n.cable(false, "unplugged") }
+func (n *Node) Unplug() { n.c.t.Helper(); n.cable(false, faultUnplugged) }
 
 // Plug puts the cable back.
-func (n *Node) Plug() { n.c.t.Helper(); n.cable(true, "plugged in") }
+func (n *Node) Plug() { n.c.t.Helper(); n.cable(true, faultPluggedIn) }
 
 func (n *Node) cable(connected bool, what string) {
 	n.c.t.Helper()
