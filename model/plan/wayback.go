@@ -22,17 +22,18 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 	undoing, _ := s.Intent(system, intent+1)
 	target, kept := s.Intent(system, undoing.Target)
 	g, _ := s.Generation(system, failed.Last)
-	if failed.Kind != state.KindDeploy || undoing.Kind != state.KindAuto || !kept || !g.Opened {
+	isUndoneDeploy := failed.Kind == state.KindDeploy && undoing.Kind == state.KindAuto
+	if !isUndoneDeploy || !kept || !g.Opened {
 		return back, false
 	}
 	back = WayBack{System: system, Generation: target.Last}
 	snaps, _ := snapshotsAt(s, system, target)
 	for _, snap := range snaps {
-		if snap.Before > target.Last || snap.Of == target.Last { // one that was taken at a stop has no Before
-			if ok = true; !migrationUndone(s, g, snap) {
-				back.Services = append(back.Services, snap.Service)
-			}
+		precedesDeploy := snap.Before > target.Last || snap.Of == target.Last // one that was taken at a stop has no Before
+		if precedesDeploy && !migrationUndone(s, g, snap) {
+			back.Services = append(back.Services, snap.Service)
 		}
+		ok = ok || precedesDeploy
 	}
 	slices.Sort(back.Services)
 	return back, ok
