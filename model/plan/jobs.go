@@ -42,7 +42,9 @@ func (c *composer) settleJob(s *config.Service) bool {
 	}
 	c.where[s.Name] = nil
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
-		if c.in.Jobs == JobsStay && old.Job && !old.Obsolete && (old.Phase == state.Done || c.in.Adapt && !isAbandonedRun(c.in.State, old)) {
+		isCurrentJob := old.Job && !old.Obsolete
+		mayStay := old.Phase == state.Done || c.in.Adapt && !isAbandonedRun(c.in.State, old)
+		if c.in.Jobs == JobsStay && isCurrentJob && mayStay {
 			c.instances[s.Name][old.Slot()] = &old.InstanceSpec
 			c.where[s.Name] = append(c.where[s.Name], old.Node)
 		}
@@ -67,8 +69,7 @@ func DescribeOrphanedJob(service string) string {
 
 // isAbandonedRun reports whether an orphaned job may be dropped. That of a deployment may not: services would start without it.
 func isAbandonedRun(s *state.State, r state.Instance) bool {
-	sys := s.Systems.At(r.System)
-	isManual := r.Run.Open() || sys.Settled == sys.Intent
+	isManual := r.Run.Open() || !s.AwaitsJobs(r.System)
 	return isManual && IsOrphanedJob(s, r)
 }
 

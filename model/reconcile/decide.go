@@ -315,7 +315,7 @@ func (d *decision) system(name string) {
 		d.failure(sys, in, failed)
 	case d.unprepared(sys, in):
 	case d.stranded(sys, in):
-	case d.orphanedJob(sys, in):
+	case d.awaitsOrphanedJob(sys, in):
 	case d.adapt(sys, in):
 	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
@@ -328,7 +328,7 @@ func (d *decision) failed(system string) []state.Instance {
 	var instances []state.Instance
 	for _, r := range d.s.InstancesIn(system, state.Failed) {
 		counts := !r.Obsolete || r.SaveFailed && state.MustSave(d.s, r)
-		if sys := d.s.Systems.At(system); r.Job && sys.Settled == sys.Intent {
+		if r.Job && !d.s.AwaitsJobs(system) {
 			continue // a manual run is not retried
 		}
 		if n, up := d.s.Nodes.Get(r.Node); counts && up && (!n.Down || r.Job) {
@@ -456,11 +456,11 @@ func (d *decision) justComposed(sys state.System) bool {
 	return g.Kind == state.KindDeploy && isNew && g.At.After(d.next.inputsSince) && !g.At.After(d.now)
 }
 
-// adapt composes the newest intent again if the nodes have changed since it was last composed. Instances move from down
-// or removed nodes to the others. It reports whether it proposed a change.
+// adapt composes the newest intent again if the nodes or the orphaned jobs have changed since it was last composed. Instances
+// move from down or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	justDown := d.justDown()
-	print := d.nodesPrint(sys) + strings.Join(justDown, " ")
+	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.orphanedJobs(sys, in)), " ")
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}

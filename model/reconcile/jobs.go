@@ -5,24 +5,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// orphanedJob ends the wait for a job that can never start: it rolls a deployment back, and drops a manual run.
-func (d *decision) orphanedJob(sys state.System, in state.Intent) bool {
-	if g, _ := d.s.Generation(sys.Name, sys.Generation); in.Outcome.Final() || g.Kind == in.Kind {
-		return false
+// orphanedJobs returns the services whose jobs can never start.
+func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []string) {
+	g, _ := d.s.Generation(sys.Name, sys.Generation)
+	if neverAdapted := g.Kind == in.Kind; neverAdapted || in.Outcome.Final() {
+		return nil
 	}
 	for _, r := range d.s.InstancesIn(sys.Name, state.Prepared) {
-		if !plan.IsOrphanedJob(d.s, r) {
-			continue
-		}
-		if mayRollBack(sys, in) {
-			d.rollback(in, state.RolledBack, plan.DescribeOrphanedJob(r.Service)+": deploy again", state.Fault{})
-			return true
-		}
-		// adapt would not notice that a dependency has stopped.
-		if p, diags := plan.Repair(d.v.parser(), d.s, in, d.justDown()); !diags.HasErrors() && !p.Empty() {
-			d.proposeAdaptation(in, p)
-			return true
+		if plan.IsOrphanedJob(d.s, r) {
+			services = append(services, r.Service)
 		}
 	}
-	return false
+	return services
+}
+
+// awaitsOrphanedJob rolls a deployment back if one of its jobs can never start. A manual run is dropped by adapt.
+func (d *decision) awaitsOrphanedJob(sys state.System, in state.Intent) bool {
+	orphans := d.orphanedJobs(sys, in)
+	if len(orphans) == 0 || !mayRollBack(sys, in) {
+		return false
+	}
+	d.rollback(in, state.RolledBack, plan.DescribeOrphanedJob(orphans[0])+": deploy again", state.Fault{})
+	return true
 }

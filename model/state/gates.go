@@ -194,7 +194,8 @@ func (s *State) NodeName(id string) string {
 func CanSettle(s *State, system string) string {
 	for k := range s.Unsettled.Prefix(system + "/") {
 		r := s.Instances.At(instanceOfServiceKey(k))
-		if sys := s.Systems.At(system); r.cycles() && r.OnDemand != nil || r.Job && !r.Obsolete && r.Phase == Failed && sys.Settled == sys.Intent {
+		isFailedRun := r.Job && !r.Obsolete && r.Phase == Failed && !s.AwaitsJobs(system)
+		if r.cycles() && r.OnDemand != nil || isFailedRun {
 			continue // the failure of a manual run was reported to its operator
 		}
 		if isDispensable(s, r) {

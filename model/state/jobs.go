@@ -6,10 +6,16 @@ import "fmt"
 // it fails or is interrupted, its deployment is rolled back. During a deployment, instances wait for the jobs that they
 // activate after, and their predecessors keep running. Jobs need Version 3.
 
-// pendingJob describes an unfinished job among the instances of a service; "" = none. After a deployment has settled,
-// an unfinished job can only be a manual run, and nothing waits for it.
+// AwaitsJobs reports whether a deployment waits for the unfinished jobs of a system. Once it has settled,
+// those can only be manual runs.
+func (s *State) AwaitsJobs(system string) bool {
+	sys := s.Systems.At(system)
+	return sys.Settled != sys.Intent
+}
+
+// pendingJob describes an unfinished job of a deployment among the instances of a service; "" = none.
 func pendingJob(s *State, system, service string) string {
-	if sys := s.Systems.At(system); sys.Settled == sys.Intent {
+	if !s.AwaitsJobs(system) {
 		return ""
 	}
 	for _, o := range s.ServiceInstances(system, service) {
