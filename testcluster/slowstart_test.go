@@ -14,10 +14,12 @@ service "web" {
     command        = ["sleep", "9999"]
     start_deadline = "10m"
   }
-  health { command = ["/bin/sh", "-c", "echo the cache is cold; test -e /run/warm"] }
+  health { command = ["/bin/sh", "-c", "test -e /run/filling && echo it is filling || echo the cache is cold; test -e /run/warm"] }
 }`}, nil)
 	says(t, n.DeployDir(dir, "--timeout", "40s"), ExitFailed, why)
 	says(t, cli(t, n, "status"), ExitDone, why)
+	deployed(t, n.Exec(t.Context(), "/bin/touch", "/run/filling"))
+	awaitOutput(t, n, "it is filling", "status")
 	deployed(t, n.Exec(t.Context(), "/bin/touch", "/run/warm"))
 	awaitOutput(t, n, "active", "status")
 }

@@ -103,6 +103,21 @@ func (r *readiness) why(st keeper.Status) string {
 	}
 }
 
+type failedProbesKey struct{}
+
+// WithFailedProbes returns a context in which a start tells why each of its probes has failed.
+func WithFailedProbes(ctx context.Context, tell func(error)) context.Context {
+	return context.WithValue(ctx, failedProbesKey{}, tell)
+}
+
+// record takes the result of a probe.
+func (r *readiness) record(ctx context.Context, err error) {
+	r.last, r.well = err, err == nil
+	if tell, ok := ctx.Value(failedProbesKey{}).(func(error)); ok && err != nil {
+		tell(err)
+	}
+}
+
 // leastPause returns the least pause between two probes of a start.
 func (m *Module) leastPause() time.Duration {
 	return time.Duration(m.probing.Load()) * probeGap

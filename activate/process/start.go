@@ -221,8 +221,8 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 		select {
 		case st = <-news:
 		case <-again:
-		case ready.last = <-probed:
-			ready.well = ready.last == nil
+		case err := <-probed:
+			ready.record(ctx, err)
 		case <-alive.C:
 		case err := <-watched:
 			if waiting.Err() == nil {

@@ -256,7 +256,8 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
 		i.own.mayArm(r.Key)
 	}
-	defer i.warnOfSlowStart(ctx, s, r.InstanceSpec, in)()
+	ctx, endWarning := i.warningOfSlowStart(ctx, s, r.InstanceSpec, in)
+	defer endWarning()
 	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
 }
 
