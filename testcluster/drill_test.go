@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -218,9 +217,7 @@ distribution {
   pin = { box = ["n2"] }
 }`}, nil)
 	const pack = `cd $0; tar -chf layer.tar /bin/sh /bin/sleep $(ldd /bin/sh /bin/sleep | grep -o '/lib[^ ]*' | sort -u); tar -cf box.tar *.json layer.tar; rm *.json layer.tar`
-	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", pack, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, pack, dir)
 	deployed(t, n.DeployDir(dir))
 	drillRemote(t, n)
 	if d := drilled(t, n, api.DrillPassed, "", "box", "--random"); d.Node != "n1" {

@@ -11,7 +11,6 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -160,9 +159,7 @@ func TestImagesOfDocker(t *testing.T) {
 	dir := writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(service+service, "saved", "./nginx.tar", 8080, "pulled", at+"/nginx:1", 8081)}, nil)
 
 	docker, source, saved := testkit.Docker(t), t.TempDir(), filepath.Join(dir, "nginx.tar")
-	if out, err := exec.Command("sh", "-ec", nginxImage, source).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, nginxImage, source)
 	t.Setenv("DOCKER_BUILDKIT", "0") // Debian has no plugin for it
 	docker("build", "--tag", "nginx:1", source)
 	docker("save", "--output", saved, "nginx:1")

@@ -5,7 +5,6 @@ package testcluster
 import (
 	"fmt"
 	"io"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,11 +29,9 @@ echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json
 tar -cf image.tar config.json manifest.json layer.tar`
 
 // makeImage runs a script like isolationImage.
-func makeImage(t *testing.T, script, dir string) {
+func makeImage(t *testing.T, script, dir string, args ...string) {
 	t.Helper()
-	if out, err := exec.Command("sh", "-ec", script, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	runHere(t, "sh", append([]string{"-ec", script, dir}, args...)...)
 }
 
 const isolationModel = `

@@ -2,7 +2,6 @@ package testcluster
 
 import (
 	"fmt"
-	"os/exec"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -72,9 +71,7 @@ func TestServicesFindEachOtherByName_Long(t *testing.T) {
 		"config.json":    `{"config": {"Cmd": ["/bin/busybox", "sh", "-c", "echo box > index.html; exec /bin/busybox httpd -f"]}}`,
 		"manifest.json":  `[{"Config": "config.json", "Layers": ["layer.tar"]}]`}, nil)
 	const pack = `cd $0; tar -chf layer.tar /bin/busybox $(ldd /bin/busybox | grep -o '/lib[^ ]*') -C web says; tar -cf box.tar *.json layer.tar; rm *.json layer.tar`
-	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", pack, dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	makeImage(t, pack, dir)
 	deployed(t, n.DeployDir(dir))
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(namedDB, "blog") + `distribution { pin = { db = ["n1"] } }`}, nil)))
 	await := func(system, service, script string) {

@@ -5,7 +5,6 @@ package testcluster
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -131,9 +130,7 @@ func newVolumeProject(t *testing.T, n *Node, system string) volumeProject {
 	t.Helper()
 	dir := writeModel(t, map[string]string{"init": diesHalfway, "conf/web.conf": "v1\n", "first/first": "first\n"}, nil)
 	for name, volume := range map[string]string{"one": "/data", "two": "/other"} {
-		if out, err := exec.Command("sh", "-ec", volumeImage, filepath.Join(dir, name), volume).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
+		makeImage(t, volumeImage, filepath.Join(dir, name), volume)
 	}
 	return volumeProject{t, n, dir, system}
 }
