@@ -95,21 +95,34 @@ func runningInstance(s *state.State, here string, req api.ExecRequest) (state.In
 	if err != nil {
 		return state.Instance{}, err
 	}
-	var found []state.Instance
-	hint := "See isonomia status."
+	var found, inactive []state.Instance
 	for _, r := range s.ServiceInstances(system, req.Service) {
-		if r.Phase == state.Sleeping {
-			hint = "It sleeps: connect to it, and it starts."
-		}
-		if r.Phase == state.Active && (node == "" || r.Node == node) && (req.Index == nil || r.Index == *req.Index) {
+		meant := (node == "" || r.Node == node) && (req.Index == nil || r.Index == *req.Index)
+		if meant && r.Phase == state.Active {
 			found = append(found, r)
+		} else if meant {
+			inactive = append(inactive, r)
 		}
 	}
 	if len(found) == 0 {
-		return state.Instance{}, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: api.InstanceLabel(req.Service, req.Index) + " does not run at the moment", Hint: hint}
+		return state.Instance{}, notActive(req, inactive)
 	}
 	slices.SortStableFunc(found, func(a, b state.Instance) int { return cmp.Or(preference(a, here)-preference(b, here), a.Index-b.Index) })
 	return found[0], nil
+}
+
+// notActive says why none of the instances takes a command.
+func notActive(req api.ExecRequest, instances []state.Instance) error {
+	why, hint := "does not run at the moment", "See isonomia status."
+	for _, r := range instances {
+		if r.Phase == state.Sleeping {
+			hint = "It sleeps: connect to it, and it starts."
+		}
+		if r.Phase == state.Starting && !r.Job && !r.IsJob() {
+			why, hint = "is still starting", "Try again once it is ready. To see why it is not: isonomia status, and isonomia logs "+r.Service
+		}
+	}
+	return &api.Error{Code: api.CodeConflict, Where: req.Service, Message: api.InstanceLabel(req.Service, req.Index) + " " + why, Hint: hint}
 }
 
 func preference(r state.Instance, here string) (rank int) {
