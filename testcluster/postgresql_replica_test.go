@@ -1,7 +1,6 @@
 package testcluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -121,14 +120,12 @@ func TestFailoverAfterARestore_Long(t *testing.T) {
 	awaitReads(t, replica, 1003)
 }
 
-// TestFailoverDuringARestore_Long cuts the primary's power once a restore has stopped the database, whose dump it alone had. The
-// restore must go on in the promoted replica.
-//
-//soak:failovers
-func TestFailoverDuringARestore_Long(t *testing.T) {
+// startRestore begins to take a replicated database from 1001 items back to 1000. Only the primary has the dump.
+func startRestore(t *testing.T) (primary, replica *Node) {
+	t.Helper()
 	needs(t, postgresPrograms)
 	c := real(t, 3)
-	primary, replica := c.Node(1), c.Node(2)
+	primary, replica = c.Node(1), c.Node(2)
 	c.AwaitVoters(3)
 	deployed(t, cli(t, primary, "drain", c.Node(0).Name, "--yes"))
 	deployed(t, primary.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate { take_over = \"1s\" }")+carriedClient+
@@ -139,10 +136,17 @@ func TestFailoverDuringARestore_Long(t *testing.T) {
 	deployed(t, cli(t, primary, "snapshot", "db"))
 	addItem(t, replica, 1000)
 	var restore sync.WaitGroup
-	defer restore.Wait()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	restore.Go(func() { replica.CLI(ctx, "restore", "db", "--yes") })
+	t.Cleanup(restore.Wait)
+	restore.Go(func() { replica.CLI(t.Context(), "restore", "db", "--yes") })
+	return primary, replica
+}
+
+// TestFailoverDuringARestore_Long cuts the primary's power once a restore has stopped the database, whose dump it alone had. The
+// restore must go on in the promoted replica.
+//
+//soak:failovers
+func TestFailoverDuringARestore_Long(t *testing.T) {
+	primary, replica := startRestore(t)
 	Await(t, "the load", smokeTimeout, func() error {
 		s, err := replica.Status()
 		if !slices.ContainsFunc(s.Instances, func(r Instance) bool { return r.Service == "db" && r.Phase == "restoring" }) {
@@ -152,4 +156,21 @@ func TestFailoverDuringARestore_Long(t *testing.T) {
 	})
 	primary.PowerOff()
 	addItem(t, replica, 1000)
+}
+
+// TestFailoverAsARestoreBegins_Long cuts the power before the replica's node has fetched the dump, unless that is very quick.
+//
+//soak:failovers
+func TestFailoverAsARestoreBegins_Long(t *testing.T) {
+	primary, replica := startRestore(t)
+	awaitOutput(t, replica, "restore db@", "history")
+	primary.PowerOff()
+	replica.c.AwaitSettled(2*smokeTimeout, 3)
+	history := cli(t, replica, "history").Stdout
+	t.Log(history)
+	if strings.Contains(history, "rolled back") {
+		addItem(t, replica, 1001)
+	} else {
+		addItem(t, replica, 1000)
+	}
 }

@@ -1,0 +1,55 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// lostItsSource rolls a restore back if the holders of its snapshot are down, while the data that it replaces are within reach.
+// Otherwise the service would give up those, and stay down until a holder returns.
+func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
+	if !mayRollBack(sys, in) {
+		return false
+	}
+	for component, c := range d.s.Custody.Prefix(sys.Name + "/") {
+		source := cmp.Or(c.Wanted, c.Snapshot)
+		isRestore := source != "" && c.From == "" && !c.TakingOver()
+		if !isRestore || isHeld(d.s, component, source) || hasBegunToLoad(d.s, component) || !canUndoRestore(d.s, sys, component) {
+			continue
+		}
+		_, service, _ := state.SplitCustodyKey(component)
+		why := fmt.Sprintf("no node that is up has the snapshot that %s was to get: see isonomia snapshots %[1]s", service)
+		d.rollback(in, state.RolledBack, why, state.Fault{})
+		return true
+	}
+	return false
+}
+
+// isHeld reports whether a remote or a live node has the snapshot with an id.
+func isHeld(s *state.State, component, id string) bool {
+	return slices.ContainsFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.ID == id && state.HeldByOther(s, x, "") })
+}
+
+// hasBegunToLoad reports whether a node may have fetched the snapshot, without being a holder yet.
+func hasBegunToLoad(s *state.State, component string) bool {
+	system, service, _ := state.SplitCustodyKey(component)
+	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool {
+		return !r.Obsolete && (r.Phase == state.Restoring || r.Phase == state.Restored || r.Phase == state.Starting)
+	})
+}
+
+// canUndoRestore reports whether a rollback would find a component's previous data on a live node.
+func canUndoRestore(s *state.State, sys state.System, component string) bool {
+	if node := s.Custody.At(component).Node; node != "" {
+		return s.IsMember(node) && !s.Nodes.At(node).Down
+	}
+	settled, _ := s.Intent(sys.Name, sys.Settled)
+	specs, _ := plan.IntentInstances(s, settled)
+	return slices.ContainsFunc(plan.UndoReturns(s, specs), func(back state.Return) bool {
+		return state.CustodyKey(sys.Name, back.Service, back.Container) == component && isHeld(s, component, back.Snapshot)
+	})
+}
