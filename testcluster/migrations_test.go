@@ -5,6 +5,8 @@ package testcluster
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -68,10 +70,14 @@ func TestMigrations(t *testing.T) {
 		}
 		w.moreWrites(t, 5)
 	}
-	deployed(t, c.Node(0).DeployDir(migrating(t, "4", good, "CREATE TABLE other (a INT);")))
+	const other = "CREATE TABLE other (a INT);"
+	deployed(t, c.Node(0).DeployDir(migrating(t, "4", good, other)))
 	if r := cli(t, c.Node(1), "rollback", "--yes"); r.Code == 0 || !strings.Contains(r.Stderr, "2.sql") || !strings.Contains(r.Stderr, "--with-state") {
 		t.Errorf("back to a version that does not know the schema: exit %d, %s", r.Code, r.Stderr)
 	}
+	failsEarly := migrating(t, "5", good, other, "DELETE FROM line;")
+	succeeded(t, os.Remove(filepath.Join(failsEarly, "web/bin/sqliteservice")))
+	says(t, c.Node(0).DeployDir(failsEarly), ExitRolledBack, "sqliteservice")
 	w.moreWrites(t, 5)
 	w.nothingLost(t)
 }

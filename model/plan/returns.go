@@ -116,10 +116,11 @@ func program(sp state.Spec) string {
 
 // UndoReturns returns the Returns that an automatic rollback needs, so that the given instances find their old data. Data that
 // have left their timeline return to the snapshot taken at that moment. Data with a new schema stay once clients have used them.
+// A restore or a migration that has not begun is cancelled.
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {
 	for _, r := range instances {
 		c := s.Custody.At(r.CustodyKey())
-		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || c.Used || s.ConversionSource(r) != "" {
+		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || s.ConversionSource(r) != "" {
 			continue
 		}
 		back := state.Return{Service: r.Service, Container: r.Container, Timeline: afterTakeOvers(s, r)}
@@ -128,8 +129,8 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 		}
 		if c.Timeline != back.Timeline {
 			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == back.Timeline })
-			if !ok {
-				continue // no snapshot: the instance is composed for the present data
+			if !ok || c.Used {
+				continue // the instance is composed for the present data
 			}
 			back.Snapshot = snap.ID
 		}

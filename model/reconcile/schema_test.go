@@ -134,3 +134,27 @@ func TestMigrations(t *testing.T) {
 		})
 	}
 }
+
+func TestRollbackCancelsWhatIsPendingForMigratedData(t *testing.T) {
+	t.Parallel()
+	const first, second, third = "CREATE TABLE a (b int, c int)", "ALTER TABLE a DROP b", "DROP TABLE a"
+	for name, begin := range map[string]func(*modeltest.Cluster){
+		"a restore":   func(c *modeltest.Cluster) { beginRestore(t, c, "data", "id-n1") },
+		"a migration": func(c *modeltest.Cluster) { deploySchema(t, c, "3", first, second, third) },
+	} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		deploySchema(t, c, "1", first)
+		c.Settle()
+		deploySchema(t, c, "2", first, second)
+		c.Settle()
+		before := c.S.Custody.At(dataOfApp)
+		begin(c)
+		c.Must(state.Abort{Proposal: "abort", System: "default", By: "ann"})
+		c.Decide()
+		c.Settle()
+		if in, after := c.Intent(3), c.S.Custody.At(dataOfApp); in.Outcome != state.Aborted || after != before {
+			t.Errorf("%s is %s (%s), and the data went from timeline %q to %q", name, in.Outcome, in.Reason, before.Timeline, after.Timeline)
+		}
+	}
+}
