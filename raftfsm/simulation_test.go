@@ -739,6 +739,9 @@ func (s *sim) stopped(n *simNode, b simStep) {
 			if exists && (r.Phase == state.Stopping || r.Phase == state.Saving) && r.Claim > b.claim {
 				continue
 			}
+			if r.Obsolete && s.log[b.claim].Instances.At(key).IsDisplaced() {
+				continue // its node came back after the claim, and it passed no gate: see state.servesOn
+			}
 			if ok && exists && p.Running && r.Phase.Alive() && slices.Contains(spec.DependsOn, b.step.Instance) {
 				s.fatal("%s stops on %s while %s, which depends on it, is %s", b.step.Instance, n.id, spec.Service, r.Phase)
 			}
