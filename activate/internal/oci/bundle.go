@@ -24,6 +24,7 @@ const (
 	configFile  = "config.json"
 	runtimeLink = "runtime"
 	cgroupLink  = "cgroup"
+	usersLink   = "userns"
 	stageDir    = "stage"
 	stateDir    = "state"
 	logFile     = "log"
@@ -114,6 +115,11 @@ func (b Bundle) makeDirectory() error {
 }
 
 func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
+	// runc takes any path below /proc/PID for the user namespace of that process, and compares its id maps with ours.
+	if err := os.Symlink(c.UserNamespace, b.path(usersLink)); err != nil {
+		return err
+	}
+	c.UserNamespace = b.path(usersLink)
 	_, cgroup := splitCgroup(b.Cgroup)
 	spec, err := c.spec(root, cgroup, mounts)
 	if err != nil {

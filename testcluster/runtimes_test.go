@@ -1,0 +1,93 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+// onlyRuntime leaves a machine no container runtime but the program $0.
+const onlyRuntime = `mount -t tmpfs -o mode=755 runtime /usr/local/sbin
+for other in /usr/local/bin/runc /usr/*bin/runc; do [ ! -e $other ] || [ $other -ef "$0" ] || mount --bind /dev/null $other; done
+ln -s "$0" /usr/local/sbin/
+"$0" --version`
+
+const runtimeServices = `
+  web:
+    image: ./image.tar
+    command: ["touch /tmp/ready; exec httpd -f -h /data"]
+    stop_signal: SIGKILL
+    volumes: ["data:/data"]
+    healthcheck: {test: "ls /tmp/ready", interval: 1s}
+    mem_limit: 64m
+  strict:
+    image: ./image.tar
+    command: ["test -t 1; exec sleep 9999"]
+    user: app
+    init: true
+    tty: true
+    read_only: true
+    tmpfs: /data
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    sysctls: {kernel.msgmax: 999}
+volumes: {data: }
+`
+
+// TestRuntimes_Long runs one project under each runtime. ISONOMIA_TEST_RUNTIMES names further programs, separated by spaces.
+func TestRuntimes_Long(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	programs := map[string]string{
+		"Debian's runc": "/usr/*bin/runc", "newest runc": testkit.NewestRuntime("runc"),
+		"Debian's crun": "/usr/bin/crun", "newest crun": testkit.NewestRuntime("crun"),
+	}
+	for _, program := range strings.Fields(os.Getenv("ISONOMIA_TEST_RUNTIMES")) {
+		programs[program] = program
+	}
+	for name, pattern := range programs {
+		t.Run(name, func(t *testing.T) {
+			needs(t, pattern, "/bin/busybox")
+			found, _ := filepath.Glob(pattern)
+			runsContainers(t, found[0])
+		})
+	}
+}
+
+func runsContainers(t *testing.T, runtime string) {
+	n := real(t, 1, WithoutInvariants()).Node(0) // the invariants ask test services
+	version := n.Exec(t.Context(), "/bin/sh", "-ec", onlyRuntime, runtime)
+	deployed(t, version)
+	t.Log(strings.SplitN(version.Stdout, "\n", 2)[0])
+	p := newComposeProject(t, n, "shop")
+	deployed(t, p.up(runtimeServices))
+	deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `for used in /run/isonomia-containers/*/*/runtime; do [ $used -ef "$0" ]; done`, runtime))
+
+	p.prints("web", `as-app "echo first > /data/page; suid-id -u"; stat -c %U /data/page`, "0 app")
+	p.prints("strict", "id -u; suid-id -u; cat /proc/sys/kernel/msgmax; busybox wget -Y off -qO- http://web/page", "1000 1000 999 first")
+	says(t, p.cli("exec", "web", "--", "sh", "-c", "exit 7"), 7)
+	says(t, p.cli("exec", "web", "--", "absent"), ExitFailed, "not found")
+	says(t, p.cli("exec", "web", "--", "unshare", "-U", "id"), 1, "not permitted")
+	says(t, p.cli("run", "web", "--", "cat /data/page"), 0, "first")
+
+	deployed(t, p.cli("snapshot", "volume-data"))
+	p.prints("web", "echo second > /data/page", "")
+	deployed(t, p.cli("restore", "volume-data", "--yes"))
+	n.Restart()
+	Await(t, "the next agent", smokeTimeout, func() error { return p.cli("exec", "web", "--", "id").Failure() })
+	p.prints("web", "cat /data/page", "first")
+
+	p.prints("web", "busybox rm /tmp/ready", "")
+	Await(t, "the health check to fail", smokeTimeout, func() error {
+		if said := p.cli("events").Stdout; !strings.Contains(said, "/tmp/ready") {
+			return errors.New(said)
+		}
+		return nil
+	})
+}
