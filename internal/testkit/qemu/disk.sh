@@ -1,7 +1,9 @@
-# Makes kernel, initrd and disk: a small Debian with systemd and sshd at the address $1. Its gateway is $2, and key logs root in.
+# Makes kernel, initrd and disk: a small Debian 13 with systemd and sshd at the address $1. Its gateway is $2, and key logs root in.
 . /etc/os-release
 sources=/etc/apt/sources.list.d/debian.sources
 [ -e $sources ] || sources=/etc/apt/sources.list
+release=trixie mirrors=mirrors.${sources##*.}
+sed "s/$VERSION_CODENAME/$release/g" $sources >$mirrors
 apt-config dump | sed -En '/^Acquire::(https?::|Check-|Retries)/p' >apt.conf
 
 # An initrd with all drivers takes long to make, and longer to unpack under emulation.
@@ -11,7 +13,7 @@ printf '%s\n' virtio_pci virtio_blk ext4 >initramfs-tools/modules
 
 # What mmdebstrap mounts ends with its namespace, even if it is killed.
 unshare --mount mmdebstrap --variant=apt --aptopt=./apt.conf --dpkgopt=force-unsafe-io --essential-hook='cp -r initramfs-tools "$1/etc"' \
-  --include=linux-image-amd64,systemd-sysv,udev,dbus,openssh-server,runc "$VERSION_CODENAME" root $sources
+  --include=linux-image-amd64,systemd-sysv,udev,dbus,openssh-server,apparmor,runc $release root ./$mirrors
 rm root/etc/dpkg/dpkg.cfg.d/99mmdebstrap # packages that tests install must survive a power cut
 
 ssh-keygen -q -t ed25519 -N '' -f key
@@ -26,4 +28,4 @@ chroot root systemctl mask timers.target
 mv root/boot/vmlinuz-* kernel
 mv root/boot/initrd.img-* initrd
 mkfs.ext4 -q -d root disk 6G
-rm -r root apt.conf initramfs-tools
+rm -r root apt.conf $mirrors initramfs-tools
