@@ -30,6 +30,7 @@ type Stateful interface {
 	// Dump makes a complete, consistent and portable copy of the state as files. The same state gives the same bytes. dir is an empty
 	// directory; Payload.Dir is dir or a directory of the module. final says that the state is stopped; otherwise clients may write during
 	// the dump. Dump returns nil only after it has verified that the copy is complete: an exit status alone is not trusted.
+	// For an absent state it returns a *LostError, unless the module is a FileState.
 	Dump(ctx context.Context, in Instance, dir string, final bool) (Payload, error)
 
 	// Load replaces the state with a payload from Dump; all later changes are lost. The state must not be live. Load

@@ -463,8 +463,10 @@ const factID = "snapshot"
 
 // Dump has the module take a snapshot. Its files are the payload.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, _ bool) (activate.Payload, error) {
-	if known, err := m.Knows(in); err != nil || !known {
-		return activate.Payload{}, errors.Join(err, fmt.Errorf("there is no state of %s", in.Service))
+	if known, err := m.Knows(in); err != nil {
+		return activate.Payload{}, err
+	} else if !known {
+		return activate.Payload{}, &activate.LostError{Service: in.Service, What: "this node has no record of it"}
 	}
 	w, err := begin(in)
 	if err != nil {

@@ -147,9 +147,9 @@ func (c *component) has(end string) bool { _, ok := c.there[end]; return ok }
 // whole reports whether the state is there, and complete.
 func (c *component) whole() bool { return c.has("") && !c.has(making) && !c.has(loading) }
 
-// lost returns an error if the cluster knows of a state that is not there.
+// lost returns an error if the state is not there.
 func (c *component) lost(in activate.Instance) error {
-	if !in.Known || c.has("") || c.has(making) {
+	if c.has("") || c.has(making) {
 		return nil
 	}
 	return &activate.LostError{Service: in.Service, What: fmt.Sprintf("the server at %s has no database %q", c.socket, c.name)}

@@ -105,7 +105,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if c.has(loading) {
 		return fmt.Errorf("create database %q: a restore of it was interrupted; restore it again", c.name)
 	}
-	if err := c.lost(in); err != nil {
+	if err := c.lost(in); err != nil && in.Known {
 		return err
 	}
 	if err := m.Made(in); err != nil {

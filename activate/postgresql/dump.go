@@ -46,7 +46,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 	if err != nil {
 		return activate.Payload{}, err
 	}
-	if in.Known && c.absent() {
+	if c.absent() {
 		return activate.Payload{}, c.lost(in)
 	}
 	name := c.state()
