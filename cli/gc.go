@@ -34,7 +34,7 @@ func newGCCommand(c *console) *cobra.Command {
 			"service is never deleted, nor the newest verified one, nor one that a rollback needs. Those that restores, upgrades\n" +
 			"and moves made are counted apart. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
 			"If an old copy has data that are in no snapshot, they are first saved as a stray snapshot. --strays deletes stray\n" +
-			"snapshots.\n\n" +
+			"snapshots. While the node with a service's newest data is down, its old copies and replicas are kept.\n\n" +
 			"Without --service, unused packages and build outputs of all systems are deleted, too, and their space is free at once.\n" +
 			"What a rollback or a deployment under way needs is kept. The space of deleted snapshots becomes free within some hours.",
 		Example:           "  isonomia gc\n  isonomia gc --service staff --keep 0 --yes",
@@ -143,6 +143,9 @@ func renderGC(w io.Writer, gc api.GC) {
 			line += "; deleted"
 		}
 		fmt.Fprintln(w, oneLine(line))
+	}
+	for _, k := range gc.Kept {
+		fmt.Fprintln(w, oneLine(fmt.Sprintf("data of %s on %s are kept: %s", k.Service, k.Node, k.Why)))
 	}
 	var services []string
 	dropped := map[string][]string{}

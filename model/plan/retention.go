@@ -23,6 +23,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 			kept, p = retainedChains(s, component, p), state.StatePolicy{}
 		}
 		keepJudged(s, component, kept)
+		keepInReach(s, component, kept)
 		keys = append(keys, spentTargets(s, component)...)
 		for _, key := range state.Expired(s, system, service, p) {
 			if snap := s.Snapshots.At(key); snap.Container == container && !kept[snap.Generation] {
@@ -64,6 +65,16 @@ func keepJudged(s *state.State, component string, kept map[uint64]bool) {
 		if snap, ok := s.NewestSnapshot(component, such); ok {
 			kept[snap.Generation] = true
 		}
+	}
+}
+
+// keepInReach adds the generation from which the service could go on while its node is down. Newer ones may be only there.
+func keepInReach(s *state.State, component string, kept map[uint64]bool) {
+	if !s.Nodes.At(s.Custody.At(component).Node).Down {
+		return
+	}
+	if snap, ok := s.NewestOwn(component, func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") }); ok {
+		kept[snap.Generation] = true
 	}
 }
 

@@ -84,6 +84,9 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 	if err := cmp.Or(i.stopStandby(ctx, r.InstanceSpec), i.stop(ctx, to.Instance)); err != nil { // an earlier attempt may have opened its copy
 		return err
 	}
+	if err := a.giveUpOldCopy(ctx, s, r, state.Snapshot{}); err != nil {
+		return err
+	}
 	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
 		return fmt.Errorf("take the data of %s: %w", from.Spec.Service, err)
 	}

@@ -233,6 +233,9 @@ func (a *Agent) free(ctx context.Context, r state.Instance, here bool) error {
 	if !ok || here || err != nil {
 		return err
 	}
+	if err := a.giveUpOldCopy(ctx, s, now, snap); err != nil { // the files may be of an earlier stay
+		return err
+	}
 	if err := m.Delete(ctx, a.instances.of(s, now.InstanceSpec, now.Claim)); err != nil {
 		return err
 	}

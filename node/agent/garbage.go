@@ -33,13 +33,19 @@ type Garbage struct {
 	deleting  locks.ByName // by component: held during a deletion, so that no instance is prepared meanwhile
 }
 
-// Collect deletes this node's garbage of the requested services.
+// Collect is Run without the copies that were kept.
 func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.CollectedState, error) {
+	out, _, err := g.Run(ctx, req)
+	return out, err
+}
+
+// Run deletes this node's garbage of the requested services. kept are the copies that must stay for now.
+func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.CollectedState, kept []api.KeptCopy, err error) {
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var out []api.CollectedState
+	answers := g.prober(ctx)
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(activate.Stateful)
 		if !ok {
@@ -52,7 +58,7 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 			}
 		}
 		if err != nil {
-			return out, err
+			return out, kept, err
 		}
 		for _, in := range marked {
 			r, ok := g.ownerOf(in)
@@ -61,6 +67,10 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 			}
 			why, last := reconcile.GarbageCopy(s, r)
 			if why == "" {
+				continue
+			}
+			if reason := reconcile.WhyKept(s, r, answers); reason != "" {
+				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
 				continue
 			}
 			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last}
@@ -79,7 +89,23 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 			out = append(out, c)
 		}
 	}
-	return slices.Concat(out, g.leftovers(req), g.replaced(ctx, req)), nil
+	return slices.Concat(out, g.leftovers(req), g.replaced(ctx, req)), kept, nil
+}
+
+// probePatience allows for a slow line and a busy node.
+const probePatience = 5 * time.Second
+
+// prober returns a function that tells whether a node answers. It asks each node once.
+func (g *Garbage) prober(ctx context.Context) func(node string) bool {
+	answered := map[string]bool{}
+	return func(node string) bool {
+		if _, asked := answered[node]; !asked {
+			probing, cancel := context.WithTimeout(ctx, probePatience)
+			defer cancel()
+			answered[node] = g.cfg.Probe == nil || g.cfg.Probe(probing, node) == nil
+		}
+		return answered[node]
+	}
 }
 
 // replaced deletes the data that such modules kept for active services.
@@ -191,6 +217,9 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	if why == "" {
 		return errors.New("it is wanted again")
 	}
+	if reason := reconcile.WhyKept(s, t.Spec, g.prober(ctx)); reason != "" {
+		return errors.New(reason)
+	}
 	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node && !r.Replicates }) {
 		marks, ok := t.Module.(interface{ Forget(activate.Instance) error })
 		if _, err := os.Lstat(g.instances.dir.state(t.Spec.System, host)); ok && !last && errors.Is(err, fs.ErrNotExist) {
@@ -262,32 +291,4 @@ func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.Instan
 	}
 	awaitIndex(ctx, g.cfg.Replica, res[0].Index)
 	return res[0].Err()
-}
-
-// dumper puts a state into the store.
-type dumper func(context.Context, *state.State, data.Target, data.Users) (data.Dumped, error)
-
-// keepStray saves an old copy as a stray snapshot, unless a snapshot has the same data. The node may have written after it lost custody.
-func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, dump dumper) error {
-	if is, newest := replicaIn(s, t); is && !newest {
-		return nil
-	}
-	return g.saveStray(ctx, s, t, dump, "before a stale copy was deleted")
-}
-
-func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, dump dumper, why string) error {
-	d, err := dump(ctx, s, t, data.Ended)
-	if err != nil {
-		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)
-	}
-	if _, known := s.SnapshotByID(t.Spec.CustodyKey(), d.Snapshot.ID); known {
-		return nil
-	}
-	d.Snapshot.Why, d.Snapshot.Stray = why, true
-	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
-	if err != nil {
-		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)
-	}
-	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as snapshot %d", snap.Generation)
-	return nil
 }

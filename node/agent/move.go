@@ -46,6 +46,9 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	if err := a.saveOldCopyAhead(ctx, s, r); err != nil {
+		return err
+	}
 	last := uint64(1 << 62)
 	for round := range warmRounds {
 		fresh, err := a.warmOnce(ctx, s, r.InstanceSpec, c.Node)
@@ -142,6 +145,9 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
 	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
+	if upgradesInPlace := r.Obsolete && wanted == "" && !state.MustMove(s, r.InstanceSpec); !upgradesInPlace {
+		a.putReceipt(r, reconcile.MoveReceipt(s, r.InstanceSpec, snap.ID))
+	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
 	if _, recorded := a.cfg.Replica.State().SnapshotByID(r.CustodyKey(), d.Snapshot.ID); recorded {
@@ -172,8 +178,7 @@ func (i *instances) patiently(ctx context.Context, s *state.State, r state.Insta
 	}
 }
 
-// restore loads a state that is moving to this node. An instance that still runs is from a claim before the node was cut off; its writes
-// were never promised to survive.
+// restore loads a state that is moving to this node. An instance that still runs is from a claim before the node was cut off.
 func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	f := reconcile.Failure{Claim: r.Claim}
 	c := s.Custody.At(r.CustodyKey())
@@ -190,8 +195,8 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	if err == nil && c.TakingOver() && snap.Remote == "" && !slices.Contains(snap.Holders, a.cfg.Node) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
-	if err == nil && r.Replicates {
-		err = a.keepReplica(ctx, s, r)
+	if err == nil {
+		err = a.giveUpOldCopy(ctx, s, r, snap)
 	}
 	var l data.Loaded
 	if err == nil {

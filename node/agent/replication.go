@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -86,8 +85,8 @@ func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth re
 	} else if err == nil {
 		err = a.Garbage.keepStray(ctx, s, t, a.dumpReadable)
 	}
-	if refused := new(state.ResultError); worth == replication.Unacknowledged && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
-		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", refused)
+	if worth == replication.Unacknowledged && isStrayLimit(err) {
+		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", err)
 		return nil
 	}
 	return err
@@ -159,23 +158,6 @@ func replicaIn(s *state.State, t data.Target) (is, newest bool) {
 	}
 	lineage, err := member.Lineage()
 	return true, err != nil || reconcile.ReplicaMayBeNewest(s, t.Spec.CustodyKey(), lineage)
-}
-
-// keepReplica saves a replica or a former primary that a take-over is about to replace with an older snapshot. They may be the
-// last copy of acknowledged commits, so the take-over does not go on without that.
-func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) error {
-	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
-	if err != nil {
-		return err
-	}
-	isReplica, _ := replicaIn(s, t)
-	if atRisk := s.Custody.At(r.CustodyKey()).TakingOver() || isReplica && reconcile.RestoresUnsaved(s, r.CustodyKey()); !atRisk {
-		return nil
-	}
-	if there, err := a.instances.member(r.InstanceSpec).HasData(); err != nil || !there {
-		return err
-	}
-	return a.Garbage.keepStray(ctx, s, t, a.dumpReadable)
 }
 
 // dumpReadable saves the files of a stopped server, as far as its disk can read them.

@@ -235,6 +235,12 @@ func unwanted(in activate.Instance) activate.Instance {
 // report proposes a report in the next batch, and waits until the local State shows it. Until then the instance counts as busy, so that
 // nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
+	if takesCustody := rep.Phase == state.Active && r.Managed; takesCustody {
+		if err := a.instances.stage(r.InstanceSpec).DiscardReceipt(); err != nil {
+			a.startFailed(ctx, r, err)
+			return
+		}
+	}
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
 	index, verdict, err := a.batch.Send(ctx, rep, calm)

@@ -26,6 +26,15 @@ type GC struct {
 	Unreached []string          `json:"unreached"` // nodes that did nothing, each with the reason
 
 	Packages []CollectedPackages `json:"packages"` // by node
+	Kept     []KeptCopy          `json:"kept,omitempty"`
+}
+
+// KeptCopy is an unwanted state that stays on its node, because the newer data are out of reach.
+type KeptCopy struct {
+	Service   string `json:"service"`
+	Container string `json:"container"`
+	Node      string `json:"node"` // name
+	Why       string `json:"why"`
 }
 
 // CollectedPackages are the unused packages of one node.

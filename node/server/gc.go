@@ -38,7 +38,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 
 // collectHere does this node's part of gc.
 func (n *Server) collectHere(ctx context.Context, req api.GCRequest) (out api.GC, err error) {
-	out.States, err = n.cfg.Agent.Garbage.Collect(ctx, req)
+	out.States, out.Kept, err = n.cfg.Agent.Garbage.Run(ctx, req)
 	if err == nil && req.Packages {
 		out.Packages = []api.CollectedPackages{n.cfg.Content.CollectNow(ctx, req.DryRun)}
 	}
@@ -65,6 +65,7 @@ func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	for _, a := range callGC.OnEach(r.Context(), n.nodes.Skipping(n.whyDown), nodesByName(n.known.State()), req, n.collectHere) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
+		out.Kept = append(out.Kept, a.Value.Kept...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.known.State().NodeName(a.Node), a.Err))
 		}

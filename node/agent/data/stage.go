@@ -38,7 +38,7 @@ func (s Stage) empty(what string) (string, error) {
 	return dir, err
 }
 
-// Sweep removes the leftovers of interrupted work, but keeps the marker of an unfinished restore. Losing a warm copy
+// Sweep removes the leftovers of interrupted work, but keeps the receipt and the marker of an unfinished restore. Losing a warm copy
 // only costs time, unless that is what a restore in place has left of the state.
 func (s Stage) Sweep() error {
 	if s.InPlace() {
@@ -46,7 +46,7 @@ func (s Stage) Sweep() error {
 	}
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
-		if e.Name() != restoringFile {
+		if e.Name() != restoringFile && e.Name() != receiptFile {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(string(s), e.Name())))
 		}
 	}

@@ -1,0 +1,50 @@
+package data
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+)
+
+// receiptFile lies in the stage because a release that does not know it sweeps it away there, before it starts any service.
+const receiptFile = "receipt.json"
+
+// Receipt returns the receipt for this node's copy. One that is missing or damaged covers nothing.
+func (s Stage) Receipt() reconcile.Receipt {
+	var x reconcile.Receipt
+	text, err := os.ReadFile(filepath.Join(string(s), receiptFile))
+	if err != nil || json.Unmarshal(text, &x) != nil {
+		return reconcile.Receipt{}
+	}
+	return x
+}
+
+// PutReceipt replaces the receipt.
+func (s Stage) PutReceipt(x reconcile.Receipt) error {
+	path, err := s.path(receiptFile)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(x)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(path, text, 0o600)
+}
+
+// DiscardReceipt removes the receipt for good, if there is one.
+func (s Stage) DiscardReceipt() error {
+	path := filepath.Join(string(s), receiptFile)
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) { // Remove would fail on a read-only disk
+		return nil
+	}
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	return durable.SyncDir(string(s))
+}
