@@ -85,7 +85,7 @@ func TestBackAfterReplacement_Long(t *testing.T) {
 		}
 	}
 
-	deployed(t, cli(t, from, "gc", "--yes"))
+	deployed(t, cli(t, from, "gc", "--strays", "--yes")) // it drops none that it has just saved
 	list := snapshots(t, from, "db")
 	stray := slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Stray })
 	if stray < 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -42,13 +43,25 @@ func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
 	if x.Component != r.CustodyKey() || x.Carrier != r.Carrier {
 		return false
 	}
-	return x == MoveReceipt(s, r, x.Snapshot) || SnapshotInReach(s, x.Component, x.Snapshot)
+	return x == MoveReceipt(s, r, x.Snapshot) || len(inReach(s, x.Component, x.Snapshot)) > 0
 }
 
-// SnapshotInReach reports whether a remote or a node that is up has a component's snapshot with that id.
-func SnapshotInReach(s *state.State, component, id string) bool {
-	return slices.ContainsFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool {
-		return snap.ID == id && state.HeldByOther(s, snap, "")
+// NeedsStray reports whether the dump of the copy on r's node must be recorded. A snapshot with the same id is not enough if the
+// service has left its timeline, for retention will drop it. But only a node that hosts the service may record an id twice.
+func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
+	same := inReach(s, r.CustodyKey(), id)
+	if !plan.Hosts(s, r.Node, r.CustodyKey()) {
+		return len(same) == 0
+	}
+	return !slices.ContainsFunc(same, func(snap state.Snapshot) bool {
+		return snap.Kind().IsStray() || snap.Timeline == s.Custody.At(r.CustodyKey()).Timeline
+	})
+}
+
+// inReach returns a component's snapshots with that id that a remote or a live node has.
+func inReach(s *state.State, component, id string) []state.Snapshot {
+	return slices.DeleteFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool {
+		return snap.ID != id || !state.HeldByOther(s, snap, "")
 	})
 }
 

@@ -49,6 +49,20 @@ func TestReceiptCovers(t *testing.T) {
 	}
 }
 
+func TestNeedsStray(t *testing.T) {
+	t.Parallel()
+	o := newRescue(t)
+	o.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "uncopied", Node: "id-n1", At: o.now}})
+	o.takeOver(false, false)
+	host := o.reach(state.Active).InstanceSpec
+	o.Up("n1")
+	for id, want := range map[string]bool{"c": false, "uncopied": true, "unknown": true} {
+		if got := reconcile.NeedsStray(o.S, host, id); got != want {
+			t.Errorf("a copy equal to %s needs a stray: %t", id, got)
+		}
+	}
+}
+
 func TestWhyKept(t *testing.T) {
 	t.Parallel()
 	inSnapshot := func(o *rescue) {

@@ -205,6 +205,9 @@ func (a *Agent) freeStored(ctx context.Context, s *state.State) {
 		if _, err := os.Stat(a.instances.dir.state(r.System, r.Service)); !here && err != nil {
 			continue // that is done
 		}
+		if !here && !a.instances.stage(r.InstanceSpec).Receipt().Covers(s, r.InstanceSpec) {
+			continue // an old copy, which the next wake saves
+		}
 		if a.own.reserve(r.Key, reconcile.StepSave) { // nobody starts or restores it meanwhile
 			if err := a.free(ctx, r, here); err != nil && ctx.Err() == nil {
 				a.cfg.Log.Warn("deleting the files of a service that sleeps", "service", r.Service, "err", err)
@@ -231,9 +234,6 @@ func (a *Agent) free(ctx context.Context, r state.Instance, here bool) error {
 	snap, here, ok := state.InStore(s, now)
 	m, err := a.modules.stateful(r.Spec.Type)
 	if !ok || here || err != nil {
-		return err
-	}
-	if err := a.giveUpOldCopy(ctx, s, now, snap); err != nil { // the files may be of an earlier stay
 		return err
 	}
 	if err := m.Delete(ctx, a.instances.of(s, now.InstanceSpec, now.Claim)); err != nil {

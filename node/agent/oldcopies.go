@@ -49,7 +49,8 @@ func (i *instances) stopFormer(ctx context.Context, t data.Target) error {
 	}
 	active, err := module.Activated()
 	if former, found := markOf(t, active); found {
-		former.Spec = t.Instance.Spec // a mark has none
+		former.Spec = t.Instance.Spec // a mark has neither
+		former.Managed = true
 		return i.stop(ctx, former)
 	}
 	return err
@@ -98,7 +99,7 @@ func (a *Agent) saveOldCopyAhead(ctx context.Context, s *state.State, r state.In
 	if err != nil || !mayHaveOwnWrites(s, t) || !isAtRest(ctx, t) {
 		return nil
 	}
-	d, err := a.cfg.States.Dump(ctx, s, t, data.Ended)
+	d, err := a.cfg.States.DumpUnhurried(ctx, s, t)
 	if err == nil {
 		err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement)
 	}
@@ -155,9 +156,9 @@ func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, 
 	return g.addStray(ctx, s, t, d, why)
 }
 
-// addStray records the dump of an old copy, unless a snapshot within reach has the same data.
+// addStray records the dump of an old copy, unless its data are safe already.
 func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
-	if reconcile.SnapshotInReach(s, t.Spec.CustodyKey(), d.Snapshot.ID) {
+	if !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
 		return nil
 	}

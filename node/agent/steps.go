@@ -235,7 +235,8 @@ func unwanted(in activate.Instance) activate.Instance {
 // report proposes a report in the next batch, and waits until the local State shows it. Until then the instance counts as busy, so that
 // nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
-	if takesCustody := rep.Phase == state.Active && r.Managed; takesCustody {
+	keptCustody := rep.Phase == state.Prepared && a.cfg.Replica.State().Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec)
+	if mayTakeWrites := rep.Phase == state.Active || keptCustody; mayTakeWrites && r.Managed {
 		if err := a.instances.stage(r.InstanceSpec).DiscardReceipt(); err != nil {
 			a.startFailed(ctx, r, err)
 			return

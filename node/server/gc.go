@@ -27,11 +27,17 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 	if access.Node(r.Context()) != "" {
 		return n.collectHere(r.Context(), req)
 	}
+	before := n.known.State()
+	if req.Strays {
+		if before, err = n.cfg.Replica.Read(r.Context()); err != nil {
+			return nil, err
+		}
+	}
 	out := n.askAllForGarbage(r, req)
 	if err := unknownService(n.known.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return nil, err
 	}
-	dropped, err := n.dropBeyond(r.Context(), req)
+	dropped, err := n.dropBeyond(r.Context(), req, before)
 	out.Snapshots = dropped
 	return out, err
 }
@@ -78,8 +84,8 @@ func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 }
 
 // dropBeyond drops the snapshots of the named services beyond the number to keep. That may be 0 for a service that is
-// not deployed and whose state is deleted.
-func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.DroppedSnapshot, error) {
+// not deployed and whose state is deleted. Only the strays of before may go: nobody has seen those that this run has saved.
+func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest, before *state.State) ([]api.DroppedSnapshot, error) {
 	out := []api.DroppedSnapshot{}
 	if req.Keep == nil && !req.Strays {
 		return out, nil
@@ -95,7 +101,7 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.Dropp
 			continue
 		}
 		for _, snap := range s.ServiceSnapshots(req.System, service) {
-			if snap.Kind().IsStray() && req.Strays && !s.Custody.At(snap.CustodyKey()).Restores(snap) {
+			if snap.Kind().IsStray() && req.Strays && before.Snapshots.Has(snap.Key()) && !s.Custody.At(snap.CustodyKey()).Restores(snap) {
 				drop.Keys = append(drop.Keys, snap.Key())
 			}
 		}

@@ -107,6 +107,18 @@ func (d *Store) dumpWithinBudget(ctx context.Context, s *state.State, t Target, 
 	return p, err
 }
 
+// DumpUnhurried is Dump for a stopped state that no service waits for. It leaves the services their part of the disk.
+func (d *Store) DumpUnhurried(ctx context.Context, s *state.State, t Target) (out Dumped, err error) {
+	err = withinBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) (err error) {
+		out, err = d.Dump(ctx, s, t, Ended)
+		return err
+	})
+	if disk.IsFull(err) {
+		d.makeRoom(ctx, budget.Small) // frees what it has left
+	}
+	return out, err
+}
+
 // putHere is put for this node's store. A move or a restore waits for a stopped state, so that may use the services' part of the disk.
 func (d *Store) putHere(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, here destination) (out Dumped, err error) {
 	if users == Ended {
