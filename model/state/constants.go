@@ -89,6 +89,9 @@ const TrialSecretsVersion = 15
 // ImageServerVersion is the first version of State in which an image can have replicas.
 const ImageServerVersion = 16
 
+// CopiesVersion is the first version of State in which a backup counts as a copy, and data that were lost are remembered.
+const CopiesVersion = 17
+
 // volumeContainer is the container of shared volumes.
 const volumeContainer = "volume"
 
