@@ -252,7 +252,7 @@ func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.
 	gc, err := op.flows(op.client, op.saying()).Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
-			renderGC(op.out, *gc)
+			renderGC(op.out, *gc, op.now())
 		}
 	}
 	if err != nil {

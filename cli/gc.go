@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,7 @@ func newGCCommand(c *console) *cobra.Command {
 		Short: "Delete unused data and packages, and old snapshots",
 		Long: "Delete, on every node that is up, the data that no service uses any more: old copies on nodes that a service has moved\n" +
 			"away from, and the data of services that are not deployed any more, of which a last snapshot is kept. You see first what\n" +
-			"would be deleted.\n\n" +
+			"would be deleted, and no more is.\n\n" +
 			"With --keep N, all but the newest N snapshots of each service are deleted, too. The newest snapshot of a deployed\n" +
 			"service is never deleted, nor the newest verified one, nor one that a rollback needs. Those that restores, upgrades\n" +
 			"and moves made are counted apart. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
@@ -81,10 +82,11 @@ func (g *collection) run(ctx context.Context) error {
 		return g.done(found, "There is nothing to delete.")
 	}
 	if !g.yes {
-		renderGC(g.talk(), found)
+		renderGC(g.talk(), found, g.now())
 		if err := g.confirm(ctx, "Delete?"); err != nil {
 			return err
 		}
+		g.req.Planned = &api.GC{States: found.States, Snapshots: found.Snapshots, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	}
 	deleted, err := toItsEnd[api.GC](ctx, client, api.StepGC, g.req)
 	if err != nil {
@@ -99,7 +101,7 @@ func (g *collection) done(gc api.GC, nothing string) error {
 		if err := g.printJSON(gc); err != nil {
 			return err
 		}
-	} else if renderGC(g.out, gc); nothing != "" {
+	} else if renderGC(g.out, gc, g.now()); nothing != "" {
 		g.sayf("%s", nothing)
 	}
 	return phrase.NotDeleted(gc)
@@ -133,10 +135,15 @@ func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
 	}
 }
 
-func renderGC(w io.Writer, gc api.GC) {
+func renderGC(w io.Writer, gc api.GC, now time.Time) {
 	for _, s := range gc.States {
 		line := fmt.Sprintf("data of %s on %s: %s", s.Service, s.Node, s.Why)
-		if s.Last {
+		if !s.At.IsZero() && !s.Deleted {
+			line += "; last used " + ago(now, s.At) + " ago"
+		}
+		if s.Erased {
+			line += "; no snapshot is kept"
+		} else if s.Last {
 			line += "; a last snapshot is kept"
 		}
 		if s.Deleted {
@@ -153,7 +160,11 @@ func renderGC(w io.Writer, gc api.GC) {
 		if dropped[s.Service] == nil {
 			services = append(services, s.Service)
 		}
-		dropped[s.Service] = append(dropped[s.Service], number(s.Generation))
+		name := number(s.Generation) + ageNote(s.At, now)
+		if s.Stray {
+			name = "stray " + name
+		}
+		dropped[s.Service] = append(dropped[s.Service], name)
 	}
 	for _, s := range services {
 		fmt.Fprintln(w, oneLine(fmt.Sprintf("snapshots of %s: %s", s, strings.Join(dropped[s], ", "))))

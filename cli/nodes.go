@@ -302,7 +302,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 		Short: "Remove a lost or compromised node from the cluster for ever",
 		Long: "Remove a node from the cluster for ever, whether it is up or not. From then on its key is refused, and the keys that it\n" +
 			"knew are replaced. Services whose data were on it continue from a replica in sync, or else from the newest snapshot that\n" +
-			"another node has; you see first how old that is. To take a healthy node out with its newest data, use isonomia leave.\n\n" +
+			"another node or a backup has; you see first how old that is. Without any, they wait for isonomia restore.\n" +
+			"To take a healthy node out with its newest data, use isonomia leave.\n\n" +
 			"If the node's agent can still be reached, it stops its services. Otherwise they run until somebody stops them.",
 		Example:           "  isonomia remove n3",
 		Args:              between(1, 1),
@@ -320,18 +321,20 @@ func newRemoveCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			req := api.RemoveRequest{Node: args[0]}
 			if !yes {
+				req.Planned = &look
 				for _, s := range look.States {
 					fmt.Fprintln(c.talk(), oneLine(removedState(s, c.now())))
 				}
-				for _, line := range exposures(look) {
+				for _, line := range slices.Concat(onlyThere(look.Lost, c.now()), exposures(look)) {
 					fmt.Fprintln(c.talk(), oneLine(line))
 				}
 				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
 					return err
 				}
 			}
-			done, err := toItsEnd[api.Removal](ctx, client, api.StepRemove, api.RemoveRequest{Node: args[0]})
+			done, err := toItsEnd[api.Removal](ctx, client, api.StepRemove, req)
 			if err != nil {
 				return err
 			}
@@ -342,7 +345,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 			for _, s := range done.States {
 				c.sayf("%s", oneLine(removedState(s, c.now())))
 			}
-			for _, line := range exposures(done) {
+			for _, line := range slices.Concat(onlyThere(done.Lost, c.now()), exposures(done)) {
 				c.sayf("%s", oneLine(line))
 			}
 			return nil
@@ -395,8 +398,18 @@ func removedState(s api.RemovedState, now time.Time) string {
 	if p := s.Promotion; p != nil {
 		return fmt.Sprintf("data of %s: the replica on %s becomes the primary; %s", s.Service, p.Node, p.Loss())
 	}
-	if s.Generation == 0 {
-		return fmt.Sprintf("data of %s: no other node has a snapshot, so they are lost with the node", s.Service)
+	waits := ""
+	if s.Waits {
+		waits = ", and the service waits for a restore"
 	}
-	return fmt.Sprintf("data of %s: the newest copy elsewhere is %s old (snapshot %d); what was written later is lost with the node", s.Service, ago(now, *s.At), s.Generation)
+	if s.Generation == 0 {
+		return fmt.Sprintf("data of %s: no other node has a snapshot, so they are lost with the node%s", s.Service, waits)
+	}
+	source := "snapshot " + number(s.Generation)
+	if s.Remote != "" {
+		source += ", in the backup on remote " + s.Remote
+	} else if s.DownNode != "" {
+		source += ", on " + s.DownNode + ", which is down"
+	}
+	return fmt.Sprintf("data of %s: the newest copy elsewhere is %s old (%s); what was written later is lost with the node%s", s.Service, ago(now, *s.At), source, waits)
 }

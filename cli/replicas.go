@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -36,17 +35,4 @@ func replicaNote(x api.Replica) string {
 		parts = append(parts, fmt.Sprintf("lag %s, %v", byteSize(x.Lag.Bytes), time.Duration(x.Lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
 	}
 	return strings.Join(parts, "; ")
-}
-
-// takeOverQuestion says whether a replica or a snapshot would go on. The take-over itself reports what makes a plan fail.
-func takeOverQuestion(ctx context.Context, client *api.Client, req api.RestoreRequest, fromElsewhere bool) string {
-	const loss = "Newer data stay on its old node, where the service may still be running."
-	switch plan, err := client.PlanRestore(ctx, req); {
-	case err != nil || fromElsewhere:
-		return fmt.Sprintf("Continue %s from a snapshot on another node? %s", oneLine(req.Service), loss)
-	case plan.Promotion != nil:
-		return fmt.Sprintf("%s (%s)?", oneLine(plan.Summary), plan.Promotion.Loss())
-	default:
-		return fmt.Sprintf("%s, on another node? %s", oneLine(plan.Summary), loss)
-	}
 }

@@ -16,17 +16,22 @@ import (
 
 func newSnapshotsCommand(c *console) *cobra.Command {
 	var system string
-	var latest bool
+	var latest, copies bool
 	cmd := &cobra.Command{
 		Use:   "snapshots [SERVICE]",
 		Short: "List the snapshots of services' data",
 		Long: "List the snapshots of one service, or of all, newest first: how old each is, its size, how much it added to the store,\n" +
-			"which nodes have a copy, whether and how fast it was restored into a scratch instance, and why it was taken.",
+			"which nodes have a copy, whether and how fast it was restored into a scratch instance, and why it was taken.\n" +
+			"Then list the other copies of the data: live ones, replicas, old copies and backups.",
 		Example:           "  isonomia snapshots\n  isonomia snapshots staff --json | jq '.[0].holders'",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			list, err := client.Snapshots(cmd.Context(), system, strings.Join(args, ""))
+			service := strings.Join(args, "")
+			if copies {
+				return c.showCopies(cmd.Context(), client, system, service)
+			}
+			list, err := client.Snapshots(cmd.Context(), system, service)
 			if err != nil {
 				return err
 			}
@@ -35,6 +40,9 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 			}
 			if c.json {
 				return printList(c, list)
+			}
+			if !latest {
+				defer c.sayOtherCopies(cmd.Context(), client, system, service)
 			}
 			if len(list) == 0 {
 				c.sayf("There are no snapshots. Take one: isonomia snapshot SERVICE")
@@ -46,7 +54,9 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &system)
 	cmd.Flags().BoolVar(&latest, "latest", false, "show only the newest snapshot of each service")
-	cmd.AddCommand(newSnapshotDiffCommand(c), newSnapshotExportCommand(c), newSnapshotImportCommand(c), newSnapshotResolveCommand(c))
+	cmd.Flags().BoolVar(&copies, "copies", false, "list each copy on each node and remote, also with --json")
+	cmd.MarkFlagsMutuallyExclusive("latest", "copies")
+	cmd.AddCommand(newSnapshotSalvageCommand(c), newSnapshotDiffCommand(c), newSnapshotExportCommand(c), newSnapshotImportCommand(c), newSnapshotResolveCommand(c))
 	return cmd
 }
 
@@ -162,7 +172,7 @@ func snapshotText(s api.SnapshotTaken) string {
 
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
-	var yes, takeOver, force, dryRun bool
+	var yes, takeOver, force, dryRun, empty bool
 	var from restoreSource
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
@@ -188,6 +198,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if (node != "" || takeOver) && len(args) == 0 {
 				return usagef("for example isonomia restore staff@12 --node n3", "--node and --take-over are for one service")
 			}
+			if empty && len(args) == 0 {
+				return usagef("name the service", "--empty is for one service")
+			}
 			if force && !takeOver {
 				return usagef("add --take-over", "--force is for a take-over")
 			}
@@ -202,6 +215,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if err := c.sureOfSystem(cmd.Context(), cmd, client, named); err != nil {
 				return err
 			}
+			if empty {
+				return c.startEmpty(cmd.Context(), client, api.StartEmptyRequest{System: system, Service: args[0], DryRun: dryRun}, yes)
+			}
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
 			}
@@ -214,11 +230,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
 			}
 			if !yes {
-				question := fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(system))
-				if takeOver {
-					question = takeOverQuestion(cmd.Context(), client, wanted[0], from.given())
-				}
-				if err := c.confirm(cmd.Context(), question); err != nil {
+				if err := c.askRestore(cmd.Context(), client, wanted, &from); err != nil {
 					return err
 				}
 			}
@@ -250,6 +262,10 @@ func newRestoreCommand(c *console) *cobra.Command {
 	from.register(cmd)
 	dryRunFlag(cmd, &dryRun)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
+	cmd.Flags().BoolVar(&empty, "empty", false, "start without data, because they were lost with a removed node")
+	for _, source := range []string{"node", "take-over", "from-system", "from-backup", "at"} {
+		cmd.MarkFlagsMutuallyExclusive("empty", source)
+	}
 	return cmd
 }
 

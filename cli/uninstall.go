@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -70,6 +71,7 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 	question := fmt.Sprintf("Uninstall Isonomia from %s?", node)
 	if u.opts.DeleteData {
 		u.sayf("All in %s is deleted for ever, with the data of services and their snapshots. Backups on remotes stay.", dir)
+		u.sayWhatGoes(ctx, r)
 		question = fmt.Sprintf("Uninstall Isonomia from %s, and delete its data?", node)
 	} else {
 		u.sayf("Its data stay in %s.", dir)
@@ -78,4 +80,45 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 		return nil
 	}
 	return u.confirm(ctx, question)
+}
+
+// sayWhatGoes names the data that only the machine has, and the newest backup of each. A node that leaves hands over all but its old copies.
+func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
+	copies, known := u.copiesInCluster(ctx, r)
+	if !known {
+		u.sayf("No cluster can tell whether those data are anywhere else.")
+		return
+	}
+	goes := func(x api.DataCopy) bool { return x.Node == r.Node && x.Only && (r.Last || x.Kind == api.CopyOld) }
+	lost := slices.DeleteFunc(slices.Clone(copies), func(x api.DataCopy) bool { return !goes(x) })
+	for _, line := range onlyThere(lost, u.now()) {
+		u.sayf("%s", line)
+	}
+	for _, live := range lost {
+		if live.Kind != api.CopyLive {
+			continue
+		}
+		backup := "there is no backup"
+		if i := slices.IndexFunc(copies, func(x api.DataCopy) bool {
+			return x.Remote != "" && x.System == live.System && x.Service == live.Service
+		}); i >= 0 {
+			backup = fmt.Sprintf("the newest backup, on %s, is %s", placeOfCopy(copies[i]), ageOfCopy(copies[i], u.now()))
+		}
+		u.sayf("%s", oneLine(fmt.Sprintf("data of %s: %s", live.Service, backup)))
+	}
+}
+
+func (u *uninstallation) copiesInCluster(ctx context.Context, r provision.Removal) (all []api.DataCopy, known bool) {
+	if !r.Last && !r.Leaves {
+		return nil, false
+	}
+	overview, err := u.opts.Client.Overview(ctx, true)
+	for _, system := range overview.Systems {
+		copies, err := u.opts.Client.Copies(ctx, system.System, "")
+		if err != nil {
+			return nil, false
+		}
+		all = append(all, copies...)
+	}
+	return all, err == nil
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -25,9 +26,10 @@ import (
 var ErrPower = errors.New("the machine is about to be switched off")
 
 const (
-	farewell   = 3 * time.Second // for telling the cluster; without an answer the end counts as a death
-	stopWithin = time.Minute     // for the services of a machine that is switched off; systemd gives a unit 90 s
-	askWithin  = 2 * time.Second // for asking the service manager
+	farewell   = 3 * time.Second  // for telling the cluster; without an answer the end counts as a death
+	stopWithin = time.Minute      // for the services of a machine that is switched off; systemd gives a unit 90 s
+	askWithin  = 2 * time.Second  // for asking the service manager
+	sendWithin = 20 * time.Second // for passing on the last writes
 )
 
 // end tells the cluster why this agent exits. It runs after the loops have ended. told is the context that Run was
@@ -94,17 +96,33 @@ func (n *Node) goAway() error {
 
 // switchOff stops this node's services, and records that in the log.
 func (n *Node) switchOff() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), stopWithin+sendWithin)
 	defer cancel()
+	stopAll := n.agent.StopAll
+	handover := n.agent.Handover(sendWithin)
+	if handover != nil && n.leavesQuorum() {
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer cancel()
+		serving.Go(func() { n.api.ServeSnapshots(ctx) })
+		serving.Go(func() { _ = n.fsm.TransferLeadership(ctx) }) // if it leads: its loops have ended, and others need their leases
+		stopAll = handover.StopAll
+	}
 	n.network.Withdraw(ctx)
-	if err := errors.Join(n.agent.StopAll(ctx), n.stopServices()); err != nil {
+	if err := errors.Join(stopAll(ctx), n.stopServices()); err != nil || !n.leavesQuorum() {
 		return err
 	}
-	s, voters := n.fsm.State(), server.Voters(n.fsm)
-	if slices.Equal(voters, []string{n.id.ID}) || state.MayBeAway(s, n.id.ID, voters) != "" {
-		return nil // no quorum remains that could start them elsewhere
+	off := state.SwitchOff{ID: n.id.ID, Epoch: n.fsm.State().Nodes.At(n.id.ID).Epoch}
+	if handover != nil {
+		off.Saved = handover.Await(ctx)
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), farewell+n.fsm.Slack())
-	defer cancel()
-	return n.api.Propose(ctx, state.SwitchOff{ID: n.id.ID, Epoch: s.Nodes.At(n.id.ID).Epoch})
+	telling, cancelTelling := context.WithTimeout(context.Background(), farewell+n.fsm.Slack())
+	defer cancelTelling()
+	return n.api.Propose(telling, off)
+}
+
+// leavesQuorum reports whether the cluster could start this node's services elsewhere.
+func (n *Node) leavesQuorum() bool {
+	voters := server.Voters(n.fsm)
+	return !slices.Equal(voters, []string{n.id.ID}) && state.MayBeAway(n.fsm.State(), n.id.ID, voters) == ""
 }

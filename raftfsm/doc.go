@@ -73,6 +73,9 @@
 //	                                                72 Nominate
 //	                                                73 EvictSnapshot
 //	                                                74 WriteOffSnapshots
+//	                                                75 SettleLoss
+//	                                                76 DismissLoss
+//	                                                77 StartEmpty
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -103,7 +106,7 @@
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates 29 replication   30 entrances     31 arrivals
-//	32 addresses    33 dns-records
+//	32 addresses    33 dns-records  34 losses
 //
 // # Forwarded proposal, and its reply
 //

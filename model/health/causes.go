@@ -58,6 +58,9 @@ func (q inquiry) causeOf(p Problem) *Problem {
 	case QuorumAtRisk:
 		return first(slices.Sorted(slices.Values(q.seen.Voters)), q.absence)
 	case ServiceUnavailable, ServiceWaiting, InstancesMissing:
+		if lost := q.find(topic{system: p.System, service: p.Service}, DataLost); lost != nil {
+			return lost
+		}
 		_, gaps := q.count(p.System, p.Service, q.seen.Systems[p.System])
 		return causeOfGaps(gaps, func(g gap) *Problem { return q.causeOfGap(p, g) })
 	case InstanceFailed, InstanceCrashing, InstanceUnhealthy:

@@ -46,6 +46,9 @@ const (
 	CommitsLost      Code = "commits_lost"
 	CollationChanged Code = "collation_changed"
 
+	DataLost   Code = "data_lost"
+	WritesLost Code = "writes_lost"
+
 	ArchiveStuck         Code = "archive_stuck"
 	ArchiveGap           Code = "archive_gap"
 	SnapshotFailing      Code = "snapshot_failing"
@@ -110,6 +113,7 @@ var severities = map[Code]Severity{
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
+	DataLost: Critical, WritesLost: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,

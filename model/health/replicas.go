@@ -121,7 +121,7 @@ func failingPrimary(s *state.State, r *state.Instance) Problem {
 // checkLostCommits reports the newest replica that was saved because it had more than its primary, until that snapshot is dropped.
 func (e *examination) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
-		if snap.Kind().IsStray() && snap.Why == reconcile.HadMore {
+		if reconcile.HasLostCommits(snap) {
 			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
 				Message: fmt.Sprintf("%s has lost commits in a crash: the replica on %s had them, and is kept as snapshot %d", r.Service, e.s.NodeName(snap.Node), snap.Generation)})
 			return

@@ -44,6 +44,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 	for _, x := range plan.StrandedServices(e.s, wanted.equipment) {
 		e.add(Problem{Code: NodesUnequipped, System: system, Subject: x.Services[0], Message: x.Message(), Hint: x.Install})
 	}
+	e.checkLosses(system)
 	e.checkDeployment(system, lastChange)
 }
 

@@ -229,13 +229,18 @@ func retainedChains(s *state.State, component string, p state.StatePolicy) map[u
 }
 
 // spentTargets returns the keys of the snapshots with a target that no restore needs any more.
-func spentTargets(s *state.State, component string) (keys []string) {
+func spentTargets(s *state.State, component string) []string {
+	return outlived(s, component, func(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresAfterUse }, maxTargeted, keepTargeted)
+}
+
+// outlived returns the keys of such strays beyond a number, or beyond an age that the newest snapshot tells.
+func outlived(s *state.State, component string, such func(state.Snapshot) bool, most int, age time.Duration) (keys []string) {
 	all, held, newer := s.ComponentSnapshots(component), s.Custody.At(component), 0
 	for _, x := range slices.Backward(all) {
-		if x.Kind().Expiry() != state.ExpiresAfterUse || held.Restores(x) {
+		if !x.Kind().IsStray() || !such(x) || held.Restores(x) {
 			continue
 		}
-		if newer++; newer > maxTargeted || all[len(all)-1].At.Sub(x.At) > keepTargeted {
+		if newer++; newer > most || all[len(all)-1].At.Sub(x.At) > age {
 			keys = append(keys, x.Key())
 		}
 	}

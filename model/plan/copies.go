@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -134,4 +135,20 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 func rendezvous(service, node string) string {
 	sum := sha256.Sum256([]byte(service + "\x00" + node))
 	return string(sum[:8])
+}
+
+// LastUsed returns when a service last left a node, as far as the history goes; else zero.
+func LastUsed(s *state.State, component, node string) time.Time {
+	system, _, _ := state.SplitCustodyKey(component)
+	wasThere := func(key string) bool {
+		r := s.Specs.At(key)
+		return r.Node == node && r.CustodyKey() == component
+	}
+	var last time.Time
+	for _, g := range s.Gens.Refs(system + "/") {
+		if slices.ContainsFunc(g.Gone, wasThere) {
+			last = g.At
+		}
+	}
+	return last
 }

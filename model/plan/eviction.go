@@ -23,7 +23,7 @@ func HoldingRemotes(s *state.State, component string) []state.Remote {
 	return append(working, failing...)
 }
 
-// RemoteLabel names a remote in the failure of a step that could not read it. The leader goes by that.
+// RemoteLabel names a remote in the failure of a step that could not read it. Before Version 17 the leader goes by that.
 func RemoteLabel(name string) string { return "remote " + name }
 
 // OutlivesItsFiles reports whether a snapshot that a node takes now is about to be the only copy: a restore will replace the

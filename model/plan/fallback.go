@@ -15,10 +15,18 @@ func OlderCopy(s *state.State, component string) (state.Snapshot, bool) {
 	system, service, _ := state.SplitCustodyKey(component)
 	policy := s.Policy(system, service)
 	wait, _ := takeOverAfter(policy)
-	return s.NewestOwn(component, func(x state.Snapshot) bool {
+	loads := loadsUnasked(policy)
+	if c.Attempt.Manual {
+		loads = state.Copy.Loads
+	}
+	best, ok := s.Copies(component).Best(func(x state.Copy) bool {
 		tooOld := !c.Attempt.Manual && policy.Every > 0 && c.Attempt.At.Sub(x.At) > mayLose(policy, wait)
-		return x.Generation < c.Attempt.Snapshot && x.ID != c.Snapshot && !x.Bad() && !tooOld && state.HeldByOther(s, x, "")
+		isOlder := x.Snapshot.Generation < c.Attempt.Snapshot && x.Snapshot.ID != c.Snapshot
+		inUntriedBackup := x.Kind == state.CopyBackup && x.Snapshot.Remote == ""
+		standsInForHolders := inUntriedBackup && x.Snapshot.Generation == c.Attempt.Snapshot && c.Attempt.RejectedBy == ""
+		return loads(x) && !tooOld && (isOlder || standsInForHolders)
 	})
+	return *best.Snapshot, ok
 }
 
 // HolderPatience returns how long the holders of a copy must have been fenced before a take-over tries an older one.

@@ -112,6 +112,8 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 		return "it gets the data of " + holder
 	case !r.Managed || !kept:
 		return "it is new"
+	case s.IsLost(r.CustodyKey()):
+		return fmt.Sprintf("its data were lost with %s, so it waits for isonomia restore %s, with a snapshot or --empty", s.NodeName(held.LostWith), r.Service)
 	}
 	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
 		return fmt.Sprintf("it starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))

@@ -25,6 +25,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		keepJudged(s, component, kept)
 		keepInReach(s, component, kept)
 		keys = append(keys, spentTargets(s, component)...)
+		keys = append(keys, spareStrays(s, component)...)
 		for _, key := range state.Expired(s, system, service, p) {
 			if snap := s.Snapshots.At(key); snap.Container == container && !kept[snap.Generation] {
 				keys = append(keys, key)
@@ -68,14 +69,40 @@ func keepJudged(s *state.State, component string, kept map[uint64]bool) {
 	}
 }
 
-// keepInReach adds the generation from which the service could go on while its node is down. Newer ones may be only there.
+// keepInReach adds the generations from which the service could go on without its node, and those that tell what a loss is.
 func keepInReach(s *state.State, component string, kept map[uint64]bool) {
-	if !s.Nodes.At(s.Custody.At(component).Node).Down {
-		return
+	copies := s.Copies(component).Where(func(x state.Copy) bool { return x.Loads() && !x.Wanted })
+	if best, ok := copies.Best(state.Copy.Loads); ok && !isHeldInReach(s, component) {
+		kept[best.Snapshot.Generation] = true
 	}
-	if snap, ok := s.NewestOwn(component, func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") }); ok {
-		kept[snap.Generation] = true
+	if best, ok := copies.Best(func(x state.Copy) bool { return x.Kind == state.CopyBackup && s.Remotes.At(x.Remote).Writable() }); ok {
+		kept[best.Snapshot.Generation] = true
 	}
+	for _, loss := range s.LossesOf(component) {
+		if base, ok := s.SnapshotByID(component, loss.Base); ok && !loss.Gone && !loss.Dismissed {
+			kept[base.Generation] = true
+		}
+	}
+}
+
+// isHeldInReach reports whether a node that is up has custody.
+func isHeldInReach(s *state.State, component string) bool {
+	n, member := s.Nodes.Get(s.Custody.At(component).Node)
+	return member && !n.Down
+}
+
+// Strays without writes of their own stay until another snapshot is so much newer, and only so many do.
+const (
+	keepSpare = 7 * oneDay
+	maxSpare  = 3
+)
+
+// spareStrays returns the keys of those that have expired. None does while the data that contain them are out of reach.
+func spareStrays(s *state.State, component string) (keys []string) {
+	if !isHeldInReach(s, component) || len(s.LossesOf(component)) > 0 {
+		return nil
+	}
+	return outlived(s, component, func(x state.Snapshot) bool { return x.Worth == state.WorthSpare }, maxSpare, keepSpare)
 }
 
 // newestIncidental returns the generations of up to n incidental snapshots, with contents that no other kept one has.

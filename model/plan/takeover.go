@@ -52,7 +52,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	switch {
 	case !member || !n.Down:
 		return cmd, 0, "its node is up"
-	case c.Node == "" && heldElsewhere(s, key, c.Snapshot, holder):
+	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):
 		return cmd, 0, "its data are already moving"
 	case c.Carrier != "":
 		return cmd, 0, "its data follow their server"
@@ -70,9 +70,11 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	if path := pathHolder(s, system, service, holder); path != "" {
 		return cmd, 0, "it is used together with " + path + ", which only its node has"
 	}
-	snap, ok := takeOverFrom(s, key, c, holder)
+	copies := s.Copies(key)
+	best, ok := copies.Best(loadsUnasked(policy))
+	snap := best.Snapshot
 	switch age := now.Sub(snap.At); {
-	case !ok && slices.ContainsFunc(s.ComponentSnapshots(key), func(x state.Snapshot) bool { return x.Bad() && state.HeldByOther(s, x, holder) }):
+	case !ok && slices.ContainsFunc(copies, func(x state.Copy) bool { return x.InReach && x.Snapshot.Bad() }):
 		return cmd, 0, "its snapshots on other nodes have failed their verification"
 	case !ok:
 		return cmd, 0, "no other node that is up has a snapshot of it"
@@ -86,7 +88,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 
 // byHand continues a reason against an automatic takeover with what a person can do.
 func byHand(s *state.State, key, holder string) string {
-	if _, ok := takeOverFrom(s, key, s.Custody.At(key), holder); !ok {
+	if _, ok := s.Copies(key).Best(state.Copy.Loads); !ok {
 		return "; no other node that is up has a usable snapshot of it, so start " + s.NodeName(holder) + " again"
 	}
 	_, service, _ := state.SplitCustodyKey(key)
@@ -102,19 +104,21 @@ func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }
 
-// takeOverFrom returns the snapshot for a takeover: the wanted one, or else the service's newest own one that is not bad.
-// Another live node must hold it.
-func takeOverFrom(s *state.State, key string, c state.Custody, holder string) (state.Snapshot, bool) {
-	elsewhere := func(snap state.Snapshot) bool { return state.HeldByOther(s, snap, holder) }
-	if c.Wanted != "" {
-		if snap, ok := s.NewestSnapshot(key, func(snap state.Snapshot) bool { return snap.ID == c.Wanted && elsewhere(snap) }); ok {
-			return snap, true
-		}
-	}
-	return s.NewestOwn(key, func(snap state.Snapshot) bool { return !snap.Bad() && elsewhere(snap) })
+// loadsUnasked accepts the copies for an automatic take-over. A backup counts only where a schedule limits its age.
+func loadsUnasked(p state.StatePolicy) func(state.Copy) bool {
+	return func(x state.Copy) bool { return x.Loads() && (x.Kind != state.CopyBackup || p.Every > 0) }
 }
 
-func heldElsewhere(s *state.State, key, id, holder string) bool {
-	_, ok := s.NewestSnapshot(key, func(snap state.Snapshot) bool { return snap.ID == id && state.HeldByOther(s, snap, holder) })
-	return ok
+// SavesAtShutdown reports whether another node could go on from a snapshot that r's node takes as it shuts down, and would
+// otherwise lack writes.
+func SavesAtShutdown(s *state.State, r state.Instance) bool {
+	policy := s.Policy(r.System, r.Service)
+	_, automatic := takeOverAfter(policy)
+	_, backedUp := backedUpSince(s, r.System, r.Service)
+	usesBackup := automatic && backedUp && policy.Every > 0
+	isCopied := policy.Copies > 1 || usesBackup
+
+	held := s.Custody.At(r.CustodyKey())
+	hasOwnFiles := r.Managed && r.Carrier == "" && held.IsWith(r.InstanceSpec)
+	return isCopied && hasOwnFiles && !state.Heir(s, r.CustodyKey()).HasAll()
 }

@@ -31,6 +31,8 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 		return len(s.ServiceInstances(r.System, service)) > 0
 	}
 	switch {
+	case s.IsLost(r.CustodyKey()) && r.Carrier == "":
+		return "an old copy of data that were lost with " + s.NodeName(held.LostWith), false
 	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
 		return "", false
 	case r.Carrier != "" && !s.CarrierIsWith(r), slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):

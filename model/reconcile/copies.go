@@ -116,3 +116,8 @@ func DecideOpening(s *state.State, component string, own state.ServerCopy, copie
 
 // HadMore is the Why of the stray snapshot of a replica that was ahead of a primary which opened unchecked.
 const HadMore = "a replica had commits that its primary had lost"
+
+// HasLostCommits reports whether a snapshot is such a stray. Those from before Version 17 tell it only by their text.
+func HasLostCommits(snap state.Snapshot) bool {
+	return snap.Kind().IsStray() && (snap.Worth == state.WorthLostCommits || snap.Why == HadMore)
+}

@@ -117,6 +117,13 @@ func (d *decision) copyIsGone(key, id string) bool {
 func (d *decision) givesUpOnRemote(snap state.Snapshot) bool {
 	older, _ := plan.OlderCopy(d.s, snap.CustodyKey())
 	return len(older.Holders) > 0 && slices.ContainsFunc(d.s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool {
-		return !r.Obsolete && r.Phase == state.Failed && strings.Contains(r.Reason, plan.RemoteLabel(snap.Remote)+":")
+		return !r.Obsolete && r.Phase == state.Failed && failedOnRemote(d.s, r, snap.Remote)
 	})
+}
+
+func failedOnRemote(s *state.State, r state.Instance, remote string) bool {
+	if s.Version < state.CopiesVersion { // such reports have only their text
+		return strings.Contains(r.Reason, plan.RemoteLabel(remote)+":")
+	}
+	return s.Custody.At(r.CustodyKey()).Attempt.RemoteFailed
 }

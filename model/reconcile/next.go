@@ -76,6 +76,8 @@ type Failure struct {
 	Completed bool
 	// Unloadable says that every attempt to restore failed, with no cause to be found but the snapshot.
 	Unloadable bool
+	// RemoteFailed says that the last attempt could not read its snapshot from a remote.
+	RemoteFailed bool
 	// Since is when the program first exited by itself for an unknown reason; zero if the last attempt failed in another way.
 	Since time.Time
 	// Crashed says that one of the attempts had become active, and that the next needs no claim.

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -40,29 +39,38 @@ func MoveReceipt(s *state.State, r state.InstanceSpec, snapshot string) Receipt 
 // Covers reports whether the copy on r's node may be replaced without being saved. Each take-over begins a timeline, so on the
 // same one the service has all writes of the copy, even once retention has dropped the snapshot.
 func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
-	if x.Component != r.CustodyKey() || x.Carrier != r.Carrier {
+	_, leftByTakeOver := s.AwaitedLoss(r.CustodyKey(), r.Node)
+	if x.Component != r.CustodyKey() || x.Carrier != r.Carrier || leftByTakeOver {
 		return false
 	}
-	return x == MoveReceipt(s, r, x.Snapshot) || len(inReach(s, x.Component, x.Snapshot)) > 0
+	return x == MoveReceipt(s, r, x.Snapshot) || s.Copies(x.Component).Reaches(x.Snapshot)
 }
 
 // NeedsStray reports whether the dump of the copy on r's node must be recorded. A snapshot with the same id is not enough if the
 // service has left its timeline, for retention will drop it. But only a node that hosts the service may record an id twice.
 func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
-	same := inReach(s, r.CustodyKey(), id)
-	if !plan.Hosts(s, r.Node, r.CustodyKey()) {
-		return len(same) == 0
+	copies := s.Copies(r.CustodyKey())
+	if plan.Hosts(s, r.Node, r.CustodyKey()) {
+		timeline := s.Custody.At(r.CustodyKey()).Timeline
+		copies = copies.Where(func(x state.Copy) bool { return x.Snapshot.Kind().IsStray() || x.Snapshot.Timeline == timeline })
 	}
-	return !slices.ContainsFunc(same, func(snap state.Snapshot) bool {
-		return snap.Kind().IsStray() || snap.Timeline == s.Custody.At(r.CustodyKey()).Timeline
-	})
+	return !copies.Reaches(id)
 }
 
-// inReach returns a component's snapshots with that id that a remote or a live node has.
-func inReach(s *state.State, component, id string) []state.Snapshot {
-	return slices.DeleteFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool {
-		return snap.ID != id || !state.HeldByOther(s, snap, "")
-	})
+// Worth returns that of a dump of the copy on r's node.
+func (x Receipt) Worth(s *state.State, r state.InstanceSpec, dump string) state.StrayWorth {
+	if x == MoveReceipt(s, r, dump) && s.Custody.Has(x.Component) {
+		return state.WorthSpare
+	}
+	return ""
+}
+
+// SavesAtOnce reports whether a node should save its old copy of a component now, because that may have the last of some writes.
+// Where the service is to run, or a replica, the copy is saved before it is replaced.
+func SavesAtOnce(s *state.State, component, node string) bool {
+	_, awaited := s.AwaitedLoss(component, node)
+	isLeftAlone := !plan.Hosts(s, node, component) && !s.Custody.At(component).MayReturnTo(node)
+	return !s.Nodes.At(node).Down && (s.IsLost(component) || awaited && isLeftAlone)
 }
 
 // WhyKept returns why gc must leave a copy that GarbageCopy finds unwanted; "" if it may go. While the newer data are out of
@@ -93,23 +101,13 @@ func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) boo
 // awayHolder returns a node without which a component's newest data are out of reach; "" if there is none.
 func awayHolder(s *state.State, component string, isAway func(node string) bool) string {
 	held := s.Custody.At(component)
-	if isAway(held.Node) {
-		return held.Node
-	}
-	if held.TakingOver() && isAway(held.Attempt.From) {
-		return held.Attempt.From
-	}
-	snap, moves := s.SnapshotByID(component, held.Snapshot)
-	if !moves || snap.Remote != "" {
-		return ""
-	}
-	away := ""
-	for _, node := range snap.Holders {
-		if isAway(node) {
-			away = node
-		} else if s.Nodes.Has(node) {
-			return ""
+	copies := s.Copies(component).Where(func(x state.Copy) bool { return !x.IsReplica() }) // gc may be about to delete those
+	for _, x := range copies.LostWithout(func(x state.Copy) bool { return isAway(x.Node) }) {
+		isMoving := x.IsStored() && x.Snapshot.ID == held.Snapshot
+		mayGoOn := x.Kind == state.CopyOld && held.MayReturnTo(x.Node)
+		if x.Kind == state.CopyLive || isMoving || mayGoOn {
+			return x.Node
 		}
 	}
-	return away
+	return ""
 }

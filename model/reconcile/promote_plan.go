@@ -23,7 +23,8 @@ func Nominee(s *state.State, component string, copies Copies) string {
 	best := cmp.Or(BestCopies(s, component, copies)...)
 	replica, _ := s.Replication.At(component).Replica(best)
 	c, answered := copies[best]
-	chain, archived := s.NewestOwn(component, func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") })
+	stored, archived := s.Copies(component).Best(func(x state.Copy) bool { return x.Loads() && !x.Wanted })
+	chain := stored.Snapshot
 	if !answered || replica.HasAll() || archived && chain.Archive.Lineage == c.Lineage && c.Compare(chain.Archive.Reach()) < 0 {
 		return ""
 	}

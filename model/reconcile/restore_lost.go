@@ -18,7 +18,7 @@ func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
 	for component, c := range d.s.Custody.Prefix(sys.Name + "/") {
 		source := cmp.Or(c.Wanted, c.Snapshot)
 		isRestore := source != "" && c.From == "" && !c.TakingOver()
-		if !isRestore || isHeld(d.s, component, source) || hasBegunToLoad(d.s, component) || !canUndoRestore(d.s, sys, component) {
+		if !isRestore || d.s.Copies(component).Reaches(source) || hasBegunToLoad(d.s, component) || !canUndoRestore(d.s, sys, component) {
 			continue
 		}
 		_, service, _ := state.SplitCustodyKey(component)
@@ -27,11 +27,6 @@ func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
 		return true
 	}
 	return false
-}
-
-// isHeld reports whether a remote or a live node has the snapshot with an id.
-func isHeld(s *state.State, component, id string) bool {
-	return slices.ContainsFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.ID == id && state.HeldByOther(s, x, "") })
 }
 
 // hasBegunToLoad reports whether a node may have fetched the snapshot, without being a holder yet.
@@ -50,6 +45,6 @@ func canUndoRestore(s *state.State, sys state.System, component string) bool {
 	settled, _ := s.Intent(sys.Name, sys.Settled)
 	specs, _ := plan.IntentInstances(s, settled)
 	return slices.ContainsFunc(plan.UndoReturns(s, specs), func(back state.Return) bool {
-		return state.CustodyKey(sys.Name, back.Service, back.Container) == component && isHeld(s, component, back.Snapshot)
+		return state.CustodyKey(sys.Name, back.Service, back.Container) == component && s.Copies(component).Reaches(back.Snapshot)
 	})
 }

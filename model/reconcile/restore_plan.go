@@ -37,6 +37,7 @@ const (
 	SavedFirst   Safeguard = "saved first"
 	SavedAlready Safeguard = "saved already" // the service sleeps, and a snapshot has custody
 	LeftOnHolder Safeguard = "left on holder"
+	LostAlready  Safeguard = "lost already" // with a node that was removed
 )
 
 // RestorePlan is what a restore does. A dry run puts the same value into words.

@@ -80,13 +80,17 @@ func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state
 		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
 }
 
-// sourceOfTakeOver returns the named snapshot, or else the service's newest own one that a live node has and that is not bad.
+// sourceOfTakeOver returns the named snapshot, or else the best one. Without one, its error says what there is.
 func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	if generation != 0 {
 		return KeptSnapshot(s, r.CustodyKey(), generation)
 	}
-	if snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") }); ok {
-		return snap, nil
+	copies := s.Copies(r.CustodyKey())
+	if best, _ := copies.Best(func(x state.Copy) bool { return x.Loads() || x.Unlisted }); best.Unlisted {
+		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest data of %s within reach are in a backup, of %s", r.Service, takenAt(*best.Snapshot)),
+			Hint: fmt.Sprintf("To continue from those: %s --take-over --system %s", FromBackupCommand(best), r.System)}
+	} else if best.IsStored() {
+		return *best.Snapshot, nil
 	}
 	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
 	if err == nil && !snap.Kind().ServesTakeOver() {
@@ -110,3 +114,8 @@ func restoreCommand(x state.Snapshot) string {
 }
 
 func takenAt(x state.Snapshot) string { return x.At.UTC().Format(time.RFC3339) }
+
+// FromBackupCommand returns the command that restores a copy of the kind state.CopyBackup.
+func FromBackupCommand(x state.Copy) string {
+	return fmt.Sprintf("isonomia restore %s --from-backup latest --remote %s", x.Snapshot.Service, x.Remote)
+}

@@ -17,6 +17,9 @@ const longestOutwait = 5 * time.Minute
 // snapshot that has.
 func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded bool) {
 	c := s.Custody.At(r.CustodyKey())
+	if s.IsLost(r.CustodyKey()) {
+		return state.Node{ID: c.LostWith, Name: s.NodeName(c.LostWith), Down: true, Fenced: true, Removed: true}, true
+	}
 	holder = s.Nodes.At(cmp.Or(c.Node, c.From))
 	onItsWay := c.Node == "" && state.HolderUp(s, r, c)
 	return holder, holder.Down && !onItsWay
@@ -27,6 +30,10 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 		return planForCarrier(s, carrier, holder, req)
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
+	if s.IsLost(r.CustodyKey()) {
+		p.Present = LostAlready
+		req.TakeOver = true // there is nothing to give up
+	}
 	if p.Heir.Node != "" && req.Generation == 0 {
 		p.Method, p.Node = RestoreByPromotion, p.Heir.Node
 		return p, p.checkPromotion(s, req)
@@ -34,6 +41,7 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	if p.Source, err = sourceOfTakeOver(s, r, req.Generation); err != nil {
 		return p, err
 	}
+	p.Source = s.WithBackup(p.Source)
 	return p, p.checkTakeOver(s, req)
 }
 
@@ -99,6 +107,8 @@ type LeaseWait struct {
 func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	r, now := p.Instance, s.Nodes.At(p.Holder.ID)
 	switch term := state.BindingTerm(s, r.LeaseKey(), p.Holder.ID); {
+	case p.Present == LostAlready:
+		return LeaseWait{}, nil
 	case !now.Down || now.Epoch != p.Holder.Epoch:
 		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s came back or was removed meanwhile, so nothing was done", p.Holder.Name),
 			Hint: "See isonomia status --system " + r.System + "."}

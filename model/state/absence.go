@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -26,6 +27,8 @@ type ComeBack struct {
 type SwitchOff struct {
 	ID    string `cbor:"1,keyasint"`
 	Epoch uint64 `cbor:"2,keyasint"`
+	// Saved has, by component, the key of the snapshot that the node took after the stop. Since Version 17.
+	Saved map[string]string `cbor:"3,keyasint,omitempty" json:",omitempty"`
 }
 
 func (GoAway) command()    {}
@@ -104,6 +107,10 @@ func (t *tx) switchOff(c SwitchOff) Result {
 		return refused
 	}
 	n.Off, n.Down, n.Fenced, n.Away, n.BackBy, n.Epoch = true, true, true, 0, time.Time{}, n.Epoch+1
+	n.Saved = maps.Clone(c.Saved)
+	maps.DeleteFunc(n.Saved, func(component, key string) bool {
+		return t.s.Version < CopiesVersion || t.s.Custody.At(component).Node != n.ID || !t.s.Snapshots.Has(key)
+	})
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	expireUpTo(t.s, n.ID, Unlimited)
 	t.lose(n.ID, "node "+n.Name+" was switched off")

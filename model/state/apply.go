@@ -17,6 +17,7 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 		} else {
 			results[i] = t.apply(c)
 			t.followCustody()
+			t.followLosses()
 			switchIngresses(t.s)
 		}
 		results[i].Index = index
@@ -201,6 +202,12 @@ func (t *tx) apply(c Command) Result {
 		return t.setAddress(c)
 	case RecordDNS:
 		return t.recordDNS(c)
+	case SettleLoss:
+		return t.settleLoss(c)
+	case DismissLoss:
+		return t.dismissLoss(c)
+	case StartEmpty:
+		return t.startEmpty(c)
 	}
 	return refuse(ErrInvalid, "unknown command %T", c)
 }

@@ -145,7 +145,7 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	r.Phase, r.Claim, r.Epoch, r.At, r.Reason = item.Phase, t.index, c.Epoch, c.At, ""
 	r.MayRun, r.Called = false, false // the claimed step takes over any process that still runs
 	t.revokeExpired(r)
-	noteAttempt(t.s, r, false)
+	noteAttempt(t.s, r, Report{})
 	if item.Run.After(r.Passed) {
 		r.Passed = item.Run
 	}
@@ -206,7 +206,8 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	r.Alone = r.Alone || item.Alone
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
 	r.Output, r.Run = cut(item.Output, MaxOutput), r.Run.after(r, item)
-	noteAttempt(t.s, r, was == Restoring && item.Unloadable)
+	item.Unloadable = item.Unloadable && was == Restoring
+	noteAttempt(t.s, r, item)
 	switch {
 	case r.Phase == Active && r.Job:
 		r.Phase = Done

@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 )
 
@@ -211,6 +210,7 @@ func (t *tx) markUp(c MarkUp) Result {
 		return refuse(ErrRemoved, "node %s was removed", n.Name)
 	}
 	n.Down, n.Left, n.Fenced, n.Off = false, false, false, false
+	n.Saved = nil
 	expireUpTo(t.s, n.ID, 0)
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	for _, r := range nodeInstances(t.s, n.ID) {
@@ -252,25 +252,30 @@ func (t *tx) takeOver(c TakeOver) Result {
 	n, ok := t.s.Nodes.Get(c.Node)
 	held := t.s.Custody.At(key)
 	snap, kept := t.s.Snapshots.Get(SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
+	lost := t.s.IsLost(key) && held.LostWith == c.Node
 	switch {
-	case !ok || !n.Fenced || n.Epoch != c.Epoch:
+	case !lost && (!ok || !n.Fenced || n.Epoch != c.Epoch):
 		return refuse(ErrEpoch, "node %s is not fenced", t.s.NodeName(c.Node))
-	case held.Node != c.Node && (held.Node != "" || held.From != c.Node):
+	case !lost && held.Node != c.Node && (held.Node != "" || held.From != c.Node):
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
 	case held.Node != "" && held.Carrier != "":
 		return refuse(ErrInvalid, "the data of %s follow their server", c.Service)
-	case !kept || !HeldByOther(t.s, snap, c.Node):
+	case !kept || !HeldByOther(t.s, t.s.WithBackup(snap), c.Node):
 		return refuse(ErrUnknown, "no node that is up has snapshot %d of %s", c.Snapshot, c.Service)
-	case !c.Forced && BindingTerm(t.s, LeaseKey(c.System, c.Service), n.ID) > 0:
+	case !c.Forced && BindingTerm(t.s, LeaseKey(c.System, c.Service), c.Node) > 0:
 		return refuse(ErrGate, "%s on %s may still be running", c.Service, n.Name)
 	}
-	t.revoke(n.ID, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
+	t.revoke(c.Node, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
+	snap = t.fetchable(snap)
+	if !lost {
+		t.noteLoss(key, c.Node, snap, c.At)
+	}
 	line := TakenOver(t.index, snap)
 	if snap.ID == held.Wanted {
 		line = held.Next
 	}
 	if t.s.Version >= FallBackVersion && snap.ID != held.Wanted { // the failure of a wanted one is its deployment's
-		a := firstAttempt(held, n.ID, snap, c.At)
+		a := firstAttempt(held, c.Node, snap, c.At)
 		a.Manual, a.Final = c.Manual || c.Forced, c.Exact
 		t.attempt(a, snap, c.At)
 	} else {
@@ -309,38 +314,6 @@ func (t *tx) rejoin(c Rejoin) Result {
 	n.Left = false
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	return Result{}
-}
-
-// inherit handles the states that a removed node held, or that were moving away from it. Custody passes to a replica in sync, to the
-// wanted snapshot, or else to the newest one, that a member holds. A state without such a snapshot is lost with the node.
-func (t *tx) inherit(node string, at time.Time) {
-	for key, c := range t.s.Custody.All() {
-		if c.Node != node && (c.From != node || contentHeld(t.s, key, c.Snapshot)) || c.Carrier != "" {
-			continue
-		}
-		if replica := Heir(t.s, key).Node; replica != "" {
-			t.handOver(key, replica)
-		} else if c.Wanted != "" && contentHeld(t.s, key, c.Wanted) {
-			setCustody(t.s, key, Custody{Snapshot: c.Wanted, Epoch: t.index, Timeline: c.Next}, at)
-		} else if newest, ok := bestCopy(t.s, key); ok && t.s.Version >= FallBackVersion {
-			a := firstAttempt(c, node, newest, at)
-			a.Manual = true
-			t.attempt(a, newest, at)
-		} else if ok {
-			putCustody(t.s, key, Custody{Snapshot: newest.ID, Epoch: t.index, Timeline: newest.Timeline})
-		} else {
-			dropCustody(t.s, key)
-		}
-	}
-}
-
-func heldByMember(s *State, snap Snapshot) bool {
-	return snap.Remote != "" || slices.ContainsFunc(snap.Holders, s.Nodes.Has)
-}
-
-func contentHeld(s *State, custody, id string) bool {
-	_, ok := s.NewestSnapshot(custody, func(snap Snapshot) bool { return snap.ID == id && heldByMember(s, snap) })
-	return ok
 }
 
 func nodeInstances(s *State, id string) []Instance {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 )
 
 // SetReplicas says which nodes keep replicas of a server. New ones begin as Async.
@@ -156,6 +157,7 @@ func (t *tx) handOver(component, node string) {
 	t.s.Replication = t.s.Replication.Set(component, all)
 	if t.s.Version >= DeposalVersion && !heir.HasAll() {
 		t.fork(component)
+		t.noteLoss(component, all.Primary, Snapshot{}, time.Time{})
 	}
 }
 
@@ -171,18 +173,6 @@ func (t *tx) withWholeCopies(all Replication) Replication {
 		all.Suspects = append(slices.Clone(all.Suspects[max(0, len(all.Suspects)-maxReplicaNodes):]), all.Primary)
 	}
 	return all
-}
-
-// Heir returns the replica that gets custody if a person gives up the primary's node: one that has all commits, or else an unproven one, on a
-// node that is up if possible. Its Node is "" if there is none.
-func Heir(s *State, component string) (heir Replica) {
-	for _, x := range s.Replication.At(component).Replicas {
-		better := heir.Unproven && !x.Unproven || heir.Unproven == x.Unproven && s.Nodes.At(heir.Node).Down && !s.Nodes.At(x.Node).Down
-		if (x.HasAll() || x.Unproven) && s.IsMember(x.Node) && (heir.Node == "" || better) {
-			heir = x
-		}
-	}
-	return heir
 }
 
 // WithPrimary returns a copy of s after the promotion of a replica, for forecasts.

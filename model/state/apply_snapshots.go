@@ -37,6 +37,9 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
 		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
+		if last.Worth == WorthSpare {
+			last.Worth = snap.Worth
+		}
 		if snap.Kind().ServesTakeOver() {
 			last.Contents = snap.Contents
 		}
@@ -69,6 +72,10 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 			return
 		}
 	}
+	if s.Version >= CopiesVersion && WasTakenOver(c.Timeline) { // the age of the data limits the next take-over
+		at = snap.At
+	}
+	snap.Worth = ""
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
 	snap.Archive = Archive{} // the restored data begin a chain of their own

@@ -95,7 +95,7 @@ func (t *tx) dropCarried(carrier string) {
 		held.Carrier, held.From = "", ""
 		putCustody(t.s, component, held)
 		if held.Node != "" {
-			t.inherit(held.Node, t.s.Removed.At(held.Node).At)
+			t.inherit(Node{ID: held.Node}, t.s.Removed.At(held.Node).At)
 		}
 	}
 }

@@ -32,6 +32,8 @@ type Custody struct {
 	Pinned string `cbor:"32,keyasint,omitempty"`
 	// Carrier is the server in which Node or From has the data, as in InstanceSpec. Since Version 10.
 	Carrier string `cbor:"33,keyasint,omitempty" json:",omitempty"`
+	// LostWith is the removed node that had the last copy from which the service could go on: see IsLost. Since Version 17.
+	LostWith string `cbor:"34,keyasint,omitempty" json:",omitempty"`
 }
 
 // SchemaTimeline returns the timeline for data whose schema changes in a generation.
@@ -105,6 +107,8 @@ type Snapshot struct {
 	Contents Contents `cbor:"41,keyasint,omitzero" json:",omitzero"`
 	// Remote names the remote that counts as one more holder, and keeps the data as long as this record exists. Since Version 14.
 	Remote string `cbor:"42,keyasint,omitempty" json:",omitempty"`
+	// Worth is for a salvaged snapshot. Since Version 17.
+	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
 }
 
 // Key orders snapshots by component and generation.
@@ -360,6 +364,8 @@ func custodyHere(s *State, r Instance) string {
 	switch {
 	case !ok:
 		return convertible(s, r)
+	case s.IsLost(r.CustodyKey()):
+		return "its data were lost with " + s.NodeName(c.LostWith)
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
 	case c.Node != "" && c.Carrier != r.Carrier:

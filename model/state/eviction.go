@@ -1,6 +1,9 @@
 package state
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // EvictSnapshot makes a remote the holder of a snapshot in place of a node. The leader has read the snapshot back.
 type EvictSnapshot struct {
@@ -30,9 +33,17 @@ func (s *State) OnRemote(name string) (held []Snapshot) {
 	return held
 }
 
-// OnlyOnRemote returns the snapshots that would go with a remote.
-func (s *State) OnlyOnRemote(name string) []Snapshot {
-	return slices.DeleteFunc(s.OnRemote(name), func(snap Snapshot) bool { return slices.ContainsFunc(snap.Holders, s.Nodes.Has) })
+// OnlyOnRemote returns the snapshots that would go with a remote. Another remote's backup does not keep one in the catalogue.
+func (s *State) OnlyOnRemote(name string) (only []Snapshot) {
+	held := s.AllCopies("").Where(func(x Copy) bool { return x.Kind == CopySnapshot })
+	for i := range held {
+		held[i].InReach = held[i].InReach || s.Version < CopiesVersion // a node that was down counted then
+	}
+	for _, x := range held.LostWithout(func(x Copy) bool { return x.Remote == name && x.Node == "" }) {
+		only = append(only, *x.Snapshot)
+	}
+	slices.SortFunc(only, func(a, b Snapshot) int { return cmp.Compare(a.Key(), b.Key()) })
+	return only
 }
 
 // IsAwaited reports whether a move, a restore or a take-over may need a snapshot at any moment.
@@ -78,7 +89,7 @@ func (t *tx) releaseFromRemote(snaps []Snapshot) Result {
 	after := t.s.Snapshots
 	for _, snap := range snaps {
 		switch snap.Remote = ""; {
-		case heldByMember(t.s, snap):
+		case slices.ContainsFunc(snap.Holders, t.s.Nodes.Has):
 			after = after.Set(snap.Key(), snap)
 		case t.s.Custody.At(snap.CustodyKey()).Restores(snap):
 			return refuse(ErrConflict, "%s needs snapshot %d, which only that remote has: let its restore end, or restore another", snap.Service, snap.Generation)

@@ -29,6 +29,8 @@ type Attempt struct {
 	// Failed says that an instance has failed since the take-over. RejectedBy is the node that blames the present copy.
 	Failed     bool   `cbor:"13,keyasint,omitempty"`
 	RejectedBy string `cbor:"14,keyasint,omitempty"`
+	// RemoteFailed is that of the last report of a failure. Since Version 17.
+	RemoteFailed bool `cbor:"15,keyasint,omitempty" json:",omitempty"`
 }
 
 // TakingOver reports whether c.Attempt is under way. It is not while a deployment has the data on another timeline.
@@ -89,10 +91,14 @@ func (t *tx) fallBack(c FallBack) Result {
 	dropTimeline(t.s, c.Component, a.Timeline)
 	if c.Snapshot == 0 {
 		putCustody(t.s, c.Component, Custody{Node: a.From, Epoch: t.index, Timeline: a.OldTimeline, Used: a.OldUsed})
+		forgetLoss(t.s, c.Component, a.From)
 		return Result{Value: a.OldTimeline}
 	}
 	a.To, a.Why, a.Final, a.Failed, a.RejectedBy = c.To, cut(c.Why, MaxOutput), c.Final, true, ""
-	return t.attempt(a, t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)), c.At)
+	a.RemoteFailed = false
+	snap := t.fetchable(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
+	t.rebaseLoss(a, snap)
+	return t.attempt(a, snap, c.At)
 }
 
 // firstAttempt returns the attempt that replaces a node's custody with a snapshot.
@@ -125,7 +131,7 @@ func dropTimeline(s *State, component, timeline string) {
 }
 
 // noteAttempt records what the new phase of r means for a take-over of its state.
-func noteAttempt(s *State, r Instance, unloadable bool) {
+func noteAttempt(s *State, r Instance, failure Report) {
 	if !r.Managed {
 		return
 	}
@@ -135,10 +141,11 @@ func noteAttempt(s *State, r Instance, unloadable bool) {
 		c.Attempt.Overwritten = true
 	case !c.TakingOver() || r.Obsolete || r.Spec.Timeline != c.Timeline:
 		return
-	case r.Phase == Failed && unloadable:
+	case r.Phase == Failed && failure.Unloadable:
 		c.Attempt.Failed, c.Attempt.RejectedBy = true, r.Node
 	case r.Phase == Failed:
 		c.Attempt.Failed = true
+		c.Attempt.RemoteFailed = failure.RemoteFailed
 	case r.Phase == Restored:
 		c.Attempt.RejectedBy = ""
 	default:
@@ -150,12 +157,4 @@ func noteAttempt(s *State, r Instance, unloadable bool) {
 // Abandoned reports whether r was composed for a take-over whose timeline the data have left. The next adaptation replaces it.
 func Abandoned(s *State, r InstanceSpec) bool {
 	return s.Version >= FallBackVersion && WasTakenOver(r.Spec.Timeline) && r.Spec.Timeline != s.Custody.At(r.CustodyKey()).NextTimeline()
-}
-
-// bestCopy returns the newest own snapshot that a member holds. It is a bad one only if all are.
-func bestCopy(s *State, component string) (Snapshot, bool) {
-	if snap, ok := s.NewestOwn(component, func(x Snapshot) bool { return !x.Bad() && heldByMember(s, x) }); ok {
-		return snap, true
-	}
-	return s.NewestOwn(component, func(x Snapshot) bool { return heldByMember(s, x) })
 }

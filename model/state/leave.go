@@ -1,9 +1,6 @@
 package state
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 // MayLeave returns why a node cannot leave the cluster yet; "" if it can. It must run nothing, hold no state, and not
 // be the only holder of a snapshot. A drain achieves that, except for the states of services that are not deployed.
@@ -23,9 +20,14 @@ func MayLeave(s *State, node string) string {
 			return fmt.Sprintf("the state of %s (system %s) is there", service, system)
 		}
 	}
-	for _, snap := range s.Snapshots.All() {
-		if slices.Contains(snap.Holders, node) && !HeldByOther(s, snap, node) {
-			return fmt.Sprintf("no other node that is up has snapshot %d of %s", snap.Generation, snap.Service)
+	inCatalogue := s.AllCopies("").Where(func(x Copy) bool { return x.Kind != CopyBackup })
+	for _, x := range inCatalogue.LostWithout(On(node)) {
+		system, service, _ := SplitCustodyKey(x.Component)
+		if x.Kind == CopySnapshot {
+			return fmt.Sprintf("no other node that is up has snapshot %d of %s", x.Snapshot.Generation, service)
+		}
+		if loss, awaited := s.AwaitedLoss(x.Component, node); awaited && !loss.Dismissed {
+			return fmt.Sprintf("its old copy of %s (system %s) is not saved yet", service, system)
 		}
 	}
 	for id, n := range s.Nodes.All() {

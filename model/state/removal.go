@@ -139,7 +139,7 @@ func (t *tx) dropNode(n Node, at time.Time) {
 	for key := range t.s.Leases.All() {
 		t.revoke(n.ID, key)
 	}
-	t.inherit(n.ID, at)
+	t.inherit(n, at)
 }
 
 func (t *tx) replaceKeys(c ReplaceKeys) Result {

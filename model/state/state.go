@@ -57,6 +57,7 @@ type State struct {
 	Arrivals     Table[Arrival]     // by host, since Version 11
 	Addresses    Table[Address]     // by IP address, since Version 12
 	DNSRecords   Table[DNSRecords]  // by host, since Version 12
+	Losses       Table[Loss]        // by Loss.Key, since Version 17
 
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
@@ -147,6 +148,8 @@ type Node struct {
 	Taken []int `cbor:"20,keyasint,omitempty"`
 	// Removed says that the node is no member any more: see removal.go.
 	Removed bool `cbor:"21,keyasint,omitempty"`
+	// Saved is that of its SwitchOff, while the node is Off.
+	Saved map[string]string `cbor:"22,keyasint,omitempty" json:",omitempty"`
 }
 
 // Takes reports whether instances may be placed on the node. It is also true for a sick node: see TakesNothingNew.

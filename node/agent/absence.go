@@ -45,6 +45,11 @@ func (a *Agent) comeBack(ctx context.Context) {
 // StopAll stops all instances, dependents first, each with its grace period. Call it after Run, when the machine shuts down. It ignores
 // failures of instances under the keeper, which end with the keeper, and returns all others.
 func (a *Agent) StopAll(ctx context.Context) error {
+	return a.stopAll(ctx, func(context.Context, []state.Instance) {})
+}
+
+// stopAll calls stopped after each round of stops.
+func (a *Agent) stopAll(ctx context.Context, stopped func(context.Context, []state.Instance)) error {
 	s := a.cfg.Replica.State()
 	var left []state.Instance
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
@@ -67,6 +72,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 			})
 		}
 		stops.Wait()
+		stopped(ctx, now)
 		left = later
 	}
 	a.Replication.StopAll(ctx)

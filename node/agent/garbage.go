@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -73,8 +74,13 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
 				continue
 			}
-			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last}
+			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last, At: plan.LastUsed(s, r.CustodyKey(), r.Node)}
 			damaged := damagedOf(ctx, mod, in)
+			c.Damaged = damaged != ""
+			if !req.Planned.Allows(c) {
+				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: "the question did not name them"})
+				continue
+			}
 			if damaged != "" {
 				c.Why += "; with damaged data: " + damaged
 			}
@@ -125,7 +131,7 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 				continue // a failover has left the mark behind
 			}
 			if req.Strays {
-				out = append(out, g.dropDamaged(ctx, m.Module, in, req.DryRun)...)
+				out = append(out, g.dropDamaged(ctx, m.Module, in, req)...)
 			}
 			left, err := mod.Replaced(ctx, in)
 			if left == "" && err == nil {
@@ -156,14 +162,17 @@ func damagedOf(ctx context.Context, mod activate.Module, in activate.Instance) s
 }
 
 // dropDamaged deletes the damaged data that restores of an active service have set aside.
-func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activate.Instance, dryRun bool) []api.CollectedState {
+func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activate.Instance, req api.GCRequest) []api.CollectedState {
 	m, ok := mod.(activate.Salvager)
 	damaged := damagedOf(ctx, mod, in)
 	if !ok || damaged == "" {
 		return nil
 	}
-	c := api.CollectedState{Service: in.Service, Container: in.Container, Node: g.cfg.Name, Why: "it was damaged, and a restore replaced it: " + damaged}
-	if !dryRun {
+	c := api.CollectedState{Service: in.Service, Container: in.Container, Node: g.cfg.Name, Why: "it was damaged, and a restore replaced it: " + damaged, Damaged: true}
+	if !req.Planned.Allows(c) {
+		return nil
+	}
+	if !req.DryRun {
 		if err := m.DropDamaged(ctx, in); err != nil {
 			c.Error = err.Error()
 		}

@@ -3,10 +3,15 @@ package agent
 import (
 	"context"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // keepEvery is how often a node looks which snapshots it should take or hold.
 const keepEvery = 5 * time.Second
+
+// gatherSnapshots lets one look find the snapshots that are taken together.
+const gatherSnapshots = 500 * time.Millisecond
 
 // keepSnapshots holds copies of what this node should hold.
 func (a *Agent) keepSnapshots(ctx context.Context) {
@@ -15,13 +20,20 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 	verified := false    // VerifyHeld has succeeded
 	settled := uint64(0) // index of the last State in which no copy was missing
 	warned := ""         // the last error that was logged: a node that is down gives the same one for hours
-	for {
+	changed, stop := a.cfg.Replica.Watch()
+	defer stop()
+	for s := a.cfg.Replica.State(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
+		case <-changed: // until a new snapshot has its copy, it dies with its node
+			if a.cfg.Replica.State().Counters == s.Counters { // they number the snapshots
+				continue
+			}
+			wait.For(ctx, gatherSnapshots)
 		}
-		s := a.cfg.Replica.State()
+		s = a.cfg.Replica.State()
 		a.Logins.settle(ctx, s)
 		if sent := a.instances.sentAway.Swap(false); sent || !verified || a.Catalogue.lacksAwaited(ctx, s) {
 			verified = a.Catalogue.verifyHeld(ctx, !sent) == nil

@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 const (
@@ -208,6 +209,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.instances.stage(r.InstanceSpec).EndRestore() // an interrupted restore from the state's last stay here is obsolete
 	}
 	if err != nil {
+		f.RemoteFailed = errors.As(err, new(data.RemoteError)) || errors.Is(err, snapshotstore.ErrMissing)
 		a.stateFailed(ctx, r, f, "restoring its state", err)
 		return
 	}

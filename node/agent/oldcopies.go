@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const (
 
 // giveUpOldCopy saves the stopped copy whose place snapshot by is about to take. After an error, the copy must stay.
 func (a *Agent) giveUpOldCopy(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
+	defer a.Garbage.deleting.Lock(r.CustodyKey())()
 	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
 		return err
@@ -160,13 +162,18 @@ func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, 
 func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
 	if !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
-		return nil
+		return g.settleLoss(ctx, s, t.Spec.CustodyKey(), d.Snapshot.ID)
 	}
-	d.Snapshot.Why, d.Snapshot.Stray = why, true
+	d.Snapshot.Why = why
+	d.Snapshot.Stray = true
+	d.Snapshot.Worth = cmp.Or(d.Snapshot.Worth, t.Stage.Receipt().Worth(s, t.Spec, d.Snapshot.ID))
+	if s.Version < state.CopiesVersion {
+		d.Snapshot.Worth = ""
+	}
 	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
 	if err != nil {
 		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)
 	}
 	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as snapshot %d", snap.Generation)
-	return nil
+	return g.settleLoss(ctx, s, t.Spec.CustodyKey(), snap.ID)
 }

@@ -75,15 +75,22 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 	return i.of(s, r.InstanceSpec, 0), err
 }
 
+var strayWorths = map[replication.Worth]state.StrayWorth{replication.Unacknowledged: state.WorthSpare, replication.LostCommits: state.WorthLostCommits}
+
 // keepDiverged saves the data that a replica replaces as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
 func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth replication.Worth) error {
 	r.Node = a.cfg.Node
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
+	dump := func(ctx context.Context, s *state.State, t data.Target, users data.Users) (data.Dumped, error) {
+		d, err := a.dumpReadable(ctx, s, t, users)
+		d.Snapshot.Worth = strayWorths[worth]
+		return d, err
+	}
 	if err == nil && worth == replication.LostCommits {
-		err = a.Garbage.saveStray(ctx, s, t, a.dumpReadable, reconcile.HadMore)
+		err = a.Garbage.saveStray(ctx, s, t, dump, reconcile.HadMore)
 	} else if err == nil {
-		err = a.Garbage.keepStray(ctx, s, t, a.dumpReadable)
+		err = a.Garbage.keepStray(ctx, s, t, dump)
 	}
 	if worth == replication.Unacknowledged && isStrayLimit(err) {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", err)

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"time"
 )
 
 // ActionPlan says what a drain, a snapshot or a restore would do. Plans have routes of their own, because an earlier
@@ -16,6 +17,8 @@ type ActionPlan struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Promotion is set if a take-over would use a replica, and no snapshot.
 	Promotion *Promotion `json:"promotion,omitempty"`
+	// At is the time of the data of Generation.
+	At time.Time `json:"at,omitzero"`
 }
 
 // PlanDrain returns what Drain would do, or its refusal.

@@ -17,6 +17,8 @@ type GCRequest struct {
 	DryRun     bool `json:"dry_run,omitempty"`    // only say what would go
 	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: that nothing is left of one is no error
 	Packages   bool `json:"packages,omitempty"`   // also delete unused packages and build outputs, of all systems
+	// Planned is the answer to a dry run. If it is set, no data go that it does not name.
+	Planned *GC `json:"planned,omitempty"`
 }
 
 // GC is the answer of POST /v1/gc.
@@ -72,9 +74,13 @@ type CollectedState struct {
 	Container string `json:"container"`
 	Node      string `json:"node"` // name
 	Why       string `json:"why"`
-	Last      bool   `json:"last"` // the only one: a last snapshot of it is kept
+	Last      bool   `json:"last"` // the only one: a last snapshot of it is kept, unless Erased
 	Deleted   bool   `json:"deleted"`
 	Error     string `json:"error,omitempty"`
+	// Erased says that no snapshot of it stays, because Keep is 0.
+	Erased  bool      `json:"erased,omitempty"`
+	Damaged bool      `json:"damaged,omitempty"` // it has damaged data, which are in no snapshot
+	At      time.Time `json:"at,omitzero"`       // when it was last in use, if that is known
 }
 
 // DroppedSnapshot is a snapshot that was dropped.
@@ -83,6 +89,9 @@ type DroppedSnapshot struct {
 	Generation uint64    `json:"generation"`
 	At         time.Time `json:"at"`
 	Size       int64     `json:"size"` // bytes
+	Container  string    `json:"container,omitempty"`
+	ID         string    `json:"id,omitempty"`
+	Stray      bool      `json:"stray,omitempty"`
 }
 
 // GC deletes unwanted states, unused packages, and snapshots beyond the number to keep.

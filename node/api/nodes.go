@@ -37,6 +37,8 @@ type Node struct {
 type RemoveRequest struct {
 	Node   string `json:"node"` // name
 	DryRun bool   `json:"dry_run,omitempty"`
+	// Planned is the answer to a dry run. If it is set, a removal that would lose more is refused.
+	Planned *Removal `json:"planned,omitempty"`
 }
 
 // Removal is the answer of POST /v1/remove.
@@ -56,6 +58,9 @@ type Removal struct {
 	Remotes []string `json:"remotes,omitempty"`
 	// APITokens names the API tokens that are revoked, because the node may have seen them.
 	APITokens []string `json:"api_tokens,omitempty"`
+	// Lost lists the copies whose data no other node or remote within reach had, at the time At.
+	Lost []DataCopy `json:"lost,omitempty"`
+	At   time.Time  `json:"at,omitzero"`
 }
 
 // RemovedState is a state that was on a removed node, and the snapshot from which it goes on.
@@ -68,6 +73,11 @@ type RemovedState struct {
 	Promotion *Promotion `json:"promotion,omitempty"`
 	// Server names the service with whose data those of this database go on. The fields above are then the server's.
 	Server string `json:"server,omitempty"`
+	// Remote has the snapshot, if no node does. DownNode is the node that has it, if that is down.
+	Remote   string `json:"remote,omitempty"`
+	DownNode string `json:"down_node,omitempty"`
+	// Waits says that the service does not go on before a restore.
+	Waits bool `json:"waits,omitempty"`
 }
 
 // WhatIf returns one plan for each system: what would happen if nodes were down or drained.

@@ -70,6 +70,8 @@ type RestoreRequest struct {
 	By    string `json:"by,omitempty"` // see DeployRequest
 	// At, in place of Generation, is the time to which a PostgreSQL server or one of its databases returns.
 	At time.Time `json:"at,omitzero"`
+	// Planned is from the plan of a take-over. If it is set, one that would lose more is refused.
+	Planned *RestoreSource `json:"planned,omitempty"`
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,

@@ -138,6 +138,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	r, snap := d.Instance, d.Source
 	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 	p.Generation = snap.Generation
+	p.At = snap.At
 	if snap.Bad() {
 		p.warnf("snapshot %d has failed its verification: %s", snap.Generation, snap.Verification.Reason)
 	}
@@ -189,7 +190,9 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, holder.Name, lease.Term)
 	}
 	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.Source.Generation)
-	p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
+	if d.Present == reconcile.LeftOnHolder {
+		p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
+	}
 	if d.Heir.Node != "" {
 		p.warnf("the replica on %s has newer data, which are given up too; a take-over that names no snapshot promotes it", s.NodeName(d.Heir.Node))
 	}

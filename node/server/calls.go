@@ -35,6 +35,7 @@ var (
 	callProxy        = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callTally        = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callMetrics      = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
+	callComponents   = rpc.Call[string, map[string]bool]{Pattern: "POST /components", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callWithFiles    = rpc.Call[[]string, []string]{Pattern: "POST /with-files", From: rpc.Members, Idempotent: true}
 )
 
@@ -87,6 +88,7 @@ var (
 var (
 	callSnapshot      = rpc.Call[api.SnapshotRequest, api.SnapshotTaken]{Pattern: "POST /v1/snapshots", From: rpc.AsRoute}
 	callCopySnapshot  = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}
+	callSalvage       = rpc.Call[api.SalvageRequest, api.Salvage]{Pattern: "POST /v1/snapshots/salvage", From: rpc.AsRoute}
 	callRestore       = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
 	callGC            = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
 	callCheck         = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}

@@ -29,7 +29,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 		return n.collectHere(r.Context(), req)
 	}
 	before := n.known.State()
-	if req.Strays {
+	if req.Strays || req.Keep != nil {
 		if before, err = n.cfg.Replica.Read(r.Context()); err != nil {
 			return nil, err
 		}
@@ -38,8 +38,9 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 	if err := unknownService(n.known.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return nil, err
 	}
-	dropped, err := n.dropBeyond(r.Context(), req, before)
-	out.Snapshots = dropped
+	asked := plan.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
+	out.States = append(out.States, n.forgetLost(r.Context(), req, asked)...)
+	out.Snapshots, err = n.dropBeyond(r.Context(), req, asked, before, out.States)
 	return out, err
 }
 
@@ -84,9 +85,29 @@ func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	return out
 }
 
-// dropBeyond drops the snapshots of the named services beyond the number to keep. That may be 0 for a service that is
-// not deployed and whose state is deleted. Only the strays of before may go: nobody has seen those that this run has saved.
-func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest, before *state.State) ([]api.DroppedSnapshot, error) {
+// forgetLost ends the wait of undeployed services whose data are lost.
+func (n *Server) forgetLost(ctx context.Context, req api.GCRequest, asked plan.Collection) (out []api.CollectedState) {
+	s := n.known.State()
+	for _, component := range asked.Forgets(s) {
+		held := s.Custody.At(component)
+		c := api.CollectedState{Node: s.NodeName(held.LostWith), Why: "they were lost with that node, and a new deployment will start empty"}
+		_, c.Service, c.Container = state.SplitCustodyKey(component)
+		if !req.Planned.Allows(c) {
+			continue
+		}
+		if !req.DryRun {
+			if err := n.Propose(ctx, state.StartEmpty{Component: component, Epoch: held.Epoch}); err != nil {
+				c.Error = err.Error()
+			}
+			c.Deleted = c.Error == ""
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// dropBeyond drops the snapshots that were asked for, and marks the collected states of which none stays.
+func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest, asked plan.Collection, before *state.State, collected []api.CollectedState) ([]api.DroppedSnapshot, error) {
 	out := []api.DroppedSnapshot{}
 	if req.Keep == nil && !req.Strays {
 		return out, nil
@@ -95,45 +116,31 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest, before *stat
 	if err != nil {
 		return out, err
 	}
-	drop, undeployed := state.DropSnapshots{}, state.DropSnapshots{Undeployed: true}
-	trimmed := map[string]bool{}
-	for _, service := range snapshotServices(s, req.System) {
-		if len(req.Services) > 0 && !slices.Contains(req.Services, service) {
-			continue
-		}
-		for _, snap := range s.ServiceSnapshots(req.System, service) {
-			if snap.Kind().IsStray() && req.Strays && before.Snapshots.Has(snap.Key()) && !s.Custody.At(snap.CustodyKey()).Restores(snap) {
-				drop.Keys = append(drop.Keys, snap.Key())
-			}
-		}
-		if req.Keep == nil {
-			continue
-		}
-		if *req.Keep == 0 && len(s.ServiceInstances(req.System, service)) == 0 {
-			for _, snap := range s.ServiceSnapshots(req.System, service) {
-				if !s.Custody.Has(snap.CustodyKey()) {
-					undeployed.Keys = append(undeployed.Keys, snap.Key())
-				}
-			}
-			continue
-		}
-		trimmed[service] = true
+	if req.DryRun {
+		asked.Ending = ending(s, asked, collected)
 	}
-	if len(trimmed) > 0 {
-		surplus := plan.Surplus(s, req.System, func(string) state.StatePolicy { return state.StatePolicy{Keep: *req.Keep} })
-		drop.Keys = append(drop.Keys, slices.DeleteFunc(surplus, func(key string) bool { return !trimmed[s.Snapshots.At(key).Service] })...)
+	for i, c := range collected {
+		collected[i].Erased = asked.Erases(s, state.CustodyKey(req.System, c.Service, c.Container))
 	}
-	for _, key := range slices.Concat(drop.Keys, undeployed.Keys) {
-		snap := s.Snapshots.At(key)
-		out = append(out, api.DroppedSnapshot{Service: snap.Service, Generation: snap.Generation, At: snap.At, Size: snap.Size})
+	keys := map[bool][]string{} // by DropSnapshots.Undeployed
+	for _, snap := range asked.Snapshots(s, before) {
+		x := api.DroppedSnapshot{Service: snap.Service, Container: snap.Container, Generation: snap.Generation, ID: snap.ID, At: snap.At, Size: snap.Size, Stray: snap.Kind().IsStray()}
+		justTakenOn := s.NodeName(snap.Node)
+		if before.Snapshots.Has(snap.Key()) {
+			justTakenOn = ""
+		}
+		if req.Planned.AllowsSnapshot(x, justTakenOn) {
+			erases := asked.Erases(s, snap.CustodyKey())
+			keys[erases] = append(keys[erases], snap.Key())
+			out = append(out, x)
+		}
 	}
 	if req.DryRun {
 		return out, nil
 	}
-	for _, cmd := range []state.DropSnapshots{drop, undeployed} {
-		for keys := range slices.Chunk(cmd.Keys, 1000) {
-			cmd.Keys = keys
-			if _, err := n.fsm.Propose(ctx, cmd); err != nil {
+	for undeployed, all := range keys {
+		for some := range slices.Chunk(all, 1000) {
+			if _, err := n.fsm.Propose(ctx, state.DropSnapshots{Keys: some, Undeployed: undeployed}); err != nil {
 				return out, err
 			}
 		}
@@ -141,12 +148,14 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest, before *stat
 	return out, nil
 }
 
-// snapshotServices names the services of a system that have snapshots, in order.
-func snapshotServices(s *state.State, system string) []string {
-	var out []string
-	for _, snap := range s.Snapshots.Prefix(system + "/") {
-		out = append(out, snap.Service)
+// ending returns plan.Collection.Ending for the states that a dry run has found.
+func ending(s *state.State, asked plan.Collection, found []api.CollectedState) []string {
+	components := asked.Forgets(s)
+	for _, c := range found {
+		if c.Last {
+			component := state.CustodyKey(asked.System, c.Service, c.Container)
+			components = slices.Concat(components, []string{component}, s.Carried(component))
+		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return components
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
@@ -70,6 +71,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callPaths, answerPaths),
 		rpc.Serve(callOrphans, n.deploys.answerOrphans),
 		rpc.Serve(callRemarks, n.handleRemarks),
+		rpc.Serve(callComponents, n.cfg.Agent.Garbage.Components),
 
 		rpc.Serve(callObserved, tell(n.cfg.Agent.Observed)),
 		rpc.Serve(callOutage, tell(n.alerts.Outage)),
@@ -121,7 +123,23 @@ func (n *Server) gate() rpc.Gate {
 
 // servePeers answers RPC and blob streams until ctx ends.
 func (n *Server) servePeers(ctx context.Context) error {
-	shortCalls, bulkCalls := n.gate().Mux(n.peerHandlers(), n.handler())
+	return n.serveCalls(ctx, n.peerHandlers(), n.handler())
+}
+
+// ServeSnapshots lets other nodes copy snapshots until ctx ends. It is for a node that shuts down, once Serve has returned.
+func (n *Server) ServeSnapshots(ctx context.Context) {
+	needed := []string{rpc.Objects.Pattern, rpc.Deltas.Pattern, rpc.Forward.Pattern, rpc.ReadIndex.Pattern}
+	handlers := slices.DeleteFunc(n.peerHandlers(), func(h rpc.Handler) bool { return !slices.Contains(needed, h.Pattern) })
+	stopped := func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, &api.Error{Code: api.CodeUnreachable, Message: n.cfg.Name + " is shutting down"})
+	}
+	if err := n.serveCalls(ctx, handlers, http.HandlerFunc(stopped)); err != nil {
+		n.cfg.Log.Warn("serving the last snapshots", "err", err)
+	}
+}
+
+func (n *Server) serveCalls(ctx context.Context, handlers []rpc.Handler, routes http.Handler) error {
+	shortCalls, bulkCalls := n.gate().Mux(handlers, routes)
 	short, blob := n.peerServer(shortCalls), n.peerServer(bulkCalls)
 	errs := make(chan error, 2)
 	go func() { errs <- short.Serve(n.cfg.Mesh.Listener(mesh.ProtoRPC)) }()

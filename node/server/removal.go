@@ -57,8 +57,15 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 			out.Remotes = append(out.Remotes, name)
 		}
 	}
+	out.At = time.Now().UTC()
+	for _, x := range listable(s, s.AllCopies("")).LostWithout(state.On(node.ID)) {
+		out.Lost = append(out.Lost, describeCopy(s, x, true))
+	}
 	if err := n.mayRemove(s, node); err != nil || req.DryRun {
 		return out, err
+	}
+	if more := out.Beyond(req.Planned); more != "" {
+		return nil, outdatedPlan(more)
 	}
 	if err := n.depose(r.Context(), node); err != nil {
 		return nil, err
@@ -156,30 +163,36 @@ func (n *Server) handleShun(ctx context.Context, id rpc.Text) (rpc.None, error) 
 func statesOf(s *state.State, id string) []api.RemovedState {
 	out := []api.RemovedState{}
 	for key, c := range s.Custody.All() {
-		if c.Node != id {
+		if !s.DependsOn(key, id) {
 			continue
 		}
-		st := survivor(s, key, id)
-		if server := survivor(s, c.Carrier, id); server != (api.RemovedState{}) {
-			st = server
-			_, st.Server, _ = state.SplitCustodyKey(c.Carrier)
-		}
+		var st api.RemovedState
 		st.System, st.Service, _ = state.SplitCustodyKey(key)
+		best, inServer := s.Successor(c.Carrier, id)
+		if inServer {
+			_, st.Server, _ = state.SplitCustodyKey(c.Carrier)
+		} else {
+			best, _ = s.Successor(key, id)
+		}
+		if best.IsReplica() {
+			st.Promotion = apiPromotion(s, best.Replica)
+		}
+		if !best.InReach {
+			st.DownNode = s.NodeName(best.Node)
+		}
+		st.Generation = best.Snapshot.Generation
+		st.Remote = best.Remote
+		if st.Generation != 0 {
+			st.At = &best.At
+		}
+		hasNoCopy := best.Kind == "" && !s.IsRebuiltFromDumps(key)
+		st.Waits = s.Version >= state.CopiesVersion && (hasNoCopy || best.Unlisted)
 		out = append(out, st)
 	}
 	return out
 }
 
-// survivor returns the replica or the snapshot from which a component goes on without a node; zero if there is none.
-func survivor(s *state.State, component, id string) (st api.RemovedState) {
-	if heir := state.Heir(s, component); heir.Node != "" {
-		return api.RemovedState{Promotion: apiPromotion(s, heir)}
-	}
-	snap, ok := s.NewestOwn(component, func(snap state.Snapshot) bool {
-		return snap.Remote != "" || slices.ContainsFunc(snap.Holders, func(h string) bool { return h != id && s.IsMember(h) })
-	})
-	if ok {
-		st.Generation, st.At = snap.Generation, &snap.At
-	}
-	return st
+// outdatedPlan refuses a request that would give up more than its plan has named.
+func outdatedPlan(change string) error {
+	return &api.Error{Code: api.CodeConflict, Message: "things have changed since the plan: " + change, Hint: "Nothing was done. Run the command again."}
 }

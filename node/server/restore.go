@@ -41,7 +41,7 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 func (n *Server) awaitStart(ctx context.Context, req api.RestoreRequest) {
 	wait.Retry(ctx, startPatience, 50*time.Millisecond, func() bool {
 		inst, err := stateInstance(n.fsm.State(), req.System, req.Service)
-		return err != nil || inst.Halted != "" || n.fsm.State().Nodes.At(inst.Node).Down ||
+		return err != nil || inst.Halted != "" || n.fsm.State().IsLost(inst.CustodyKey()) || n.fsm.State().Nodes.At(inst.Node).Down ||
 			!slices.Contains([]state.Phase{state.Planned, state.Prepared, state.Starting}, inst.Phase)
 	})
 }
@@ -55,6 +55,13 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	p, err := decideRestore(s, req)
 	if err != nil {
 		return api.Restored{}, err
+	}
+	source := api.RestoreSource{Generation: p.Source.Generation}
+	if p.Method == reconcile.RestoreByPromotion {
+		source.Promotion = apiPromotion(s, p.Heir)
+	}
+	if !source.IsNoWorseThan(req.Planned) {
+		return api.Restored{}, outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
 	}
 	return rpc.On(ctx, callRestore, n.nodes, cmp.Or(p.LedBy, n.id.ID), req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
 		switch p.Method {

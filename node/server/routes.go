@@ -279,6 +279,19 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.Snapshot](),
 	}, {
+		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.known.query(n.getCopies),
+		ID: "listCopies", Summary: "List all copies of services' data",
+		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
+		Answer: route.JSON[[]api.DataCopy](),
+	}, {
+		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.salvage)),
+		ID: "salvage", Summary: "List or bring back the files that a take-over left behind",
+		Body: route.JSON[api.SalvageRequest]("service"), Answer: route.JSON[api.Salvage](),
+	}, {
+		Pattern: "POST /v1/restore/empty", Right: access.Operate, Handler: handle(n.postStartEmpty),
+		ID: "startEmpty", Summary: "Let a service whose data are lost begin anew",
+		Body: route.JSON[api.StartEmptyRequest]("service"), Answer: route.JSON[api.ActionPlan](),
+	}, {
 		Pattern: "POST /v1/snapshots/plan", Right: access.See, Handler: handle(asked(n.previewSnapshot)),
 		ID: "planSnapshot", Summary: "Show what a snapshot would do",
 		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),

@@ -171,6 +171,12 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.EvictSnapshot](t)
 	case state.WriteOffSnapshots:
 		return draw[state.WriteOffSnapshots](t)
+	case state.SettleLoss:
+		return draw[state.SettleLoss](t)
+	case state.DismissLoss:
+		return draw[state.DismissLoss](t)
+	case state.StartEmpty:
+		return draw[state.StartEmpty](t)
 	case state.Nominate:
 		return draw[state.Nominate](t)
 	case state.SetAddress:
@@ -230,7 +236,8 @@ func TestKindsArePinned(t *testing.T) {
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
-		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots`)
+		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots
+		SettleLoss DismissLoss StartEmpty`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -245,7 +252,7 @@ func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
 		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
-		entrances arrivals addresses dns-records`)
+		entrances arrivals addresses dns-records losses`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

@@ -90,6 +90,9 @@ var kinds = []kind{
 	kindOf[state.Nominate](72),
 	kindOf[state.EvictSnapshot](73),
 	kindOf[state.WriteOffSnapshots](74),
+	kindOf[state.SettleLoss](75),
+	kindOf[state.DismissLoss](76),
+	kindOf[state.StartEmpty](77),
 }
 
 func kindOf[C state.Command](number uint64) kind {

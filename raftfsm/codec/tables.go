@@ -50,6 +50,7 @@ var tables = []table{
 	tableOf(31, "arrivals", func(s *state.State) *state.Table[state.Arrival] { return &s.Arrivals }),
 	tableOf(32, "addresses", func(s *state.State) *state.Table[state.Address] { return &s.Addresses }),
 	tableOf(33, "dns-records", func(s *state.State) *state.Table[state.DNSRecords] { return &s.DNSRecords }),
+	tableOf(34, "losses", func(s *state.State) *state.Table[state.Loss] { return &s.Losses }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

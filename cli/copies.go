@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func placeOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
+
+// ageOfCopy says how old its data are.
+func ageOfCopy(x api.DataCopy, now time.Time) string {
+	switch {
+	case x.Current:
+		return "current"
+	case x.At.IsZero():
+		return "of unknown age"
+	}
+	return ago(now, x.At) + " old"
+}
+
+func nameOfCopy(x api.DataCopy) string {
+	switch {
+	case x.Kind == api.CopyLive:
+		return "live data"
+	case x.Kind == api.CopyOld:
+		return "old copy"
+	case x.Kind == api.CopyBackup:
+		return "backup of snapshot " + number(x.Generation)
+	case x.Stray:
+		return "stray snapshot " + number(x.Generation)
+	case x.Kind == api.CopySnapshot:
+		return "snapshot " + number(x.Generation)
+	}
+	return string(x.Kind)
+}
+
+func renderCopies(list []api.DataCopy, now time.Time, p painter, width int) string {
+	var t table
+	t.head(p, "SERVICE", "COPY", "ON", "DATA", "NOTE")
+	for _, x := range list {
+		var notes []string
+		if !x.InReach {
+			notes = append(notes, "its node is down")
+		}
+		if x.Only {
+			notes = append(notes, "only there")
+		}
+		t.row(plain(x.Service), plain(nameOfCopy(x)), plain(placeOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
+	}
+	return t.render(width)
+}
+
+// showCopies is snapshots --copies.
+func (c *console) showCopies(ctx context.Context, client *api.Client, system, service string) error {
+	list, err := client.Copies(ctx, system, service)
+	switch {
+	case err != nil:
+	case c.json:
+		err = printList(c, list)
+	case len(list) == 0:
+		c.sayf("There are no managed data.")
+	default:
+		_, err = fmt.Fprint(c.out, renderCopies(list, c.now(), c.paint(), c.wrapWidth()))
+	}
+	return err
+}
+
+// sayOtherCopies follows the list of snapshots with all else that has the data.
+func (c *console) sayOtherCopies(ctx context.Context, client *api.Client, system, service string) {
+	list, _ := client.Copies(ctx, system, service) // an older agent has no such list
+	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
+	if len(list) > 0 {
+		fmt.Fprint(c.out, "\n"+renderCopies(list, c.now(), c.paint(), c.wrapWidth()))
+	}
+}
+
+// onlyThere names copies that go with their node, in one line for each service. They are in the order of the API.
+func onlyThere(lost []api.DataCopy, now time.Time) (lines []string) {
+	for len(lost) > 0 {
+		first := lost[0]
+		var names []string
+		var history []api.DataCopy
+		for ; len(lost) > 0 && lost[0].System == first.System && lost[0].Service == first.Service; lost = lost[1:] {
+			if x := lost[0]; x.Kind == api.CopySnapshot && !x.Stray {
+				history = append(history, x)
+			} else {
+				names = append(names, fmt.Sprintf("%s (%s)", nameOfCopy(x), ageOfCopy(x, now)))
+			}
+		}
+		if n := len(history); n == 1 {
+			names = append(names, fmt.Sprintf("%s (%s)", nameOfCopy(history[0]), ageOfCopy(history[0], now)))
+		} else if n > 1 {
+			names = append(names, fmt.Sprintf("%d snapshots (%s to %s old)", n, ago(now, history[0].At), ago(now, history[n-1].At)))
+		}
+		lines = append(lines, oneLine(fmt.Sprintf("only %s has, of %s in system %s: %s", first.Node, first.Service, first.System, strings.Join(names, ", "))))
+	}
+	return lines
+}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// askRestore names the data that each service would get, and waits for a yes. It binds the requests to those data.
+func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, from *restoreSource) error {
+	if err := c.needsYes(false, "restore"); err != nil {
+		return err
+	}
+	if from.given() {
+		c.bindToBackup(ctx, client, from)
+	}
+
+	for i := 0; i < len(wanted) && !from.given(); i++ {
+		req := &wanted[i]
+		shown, err := client.PlanRestore(ctx, *req)
+		if api.CodeOf(err) == api.CodeNotFound && explain(err).Hint == "" { // an older agent has no plans
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if req.TakeOver { // a number would forbid a fall-back, and undo newer writes if the node is back
+			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
+			return c.confirm(ctx, takeOverQuestion(shown, c.now()))
+		}
+		req.Generation = shown.Generation
+		fmt.Fprintln(c.talk(), oneLine(shown.Summary+ageNote(shown.At, c.now())+"."))
+	}
+	if wanted[0].TakeOver {
+		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", oneLine(wanted[0].Service), leftOnOldNode))
+	}
+	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(wanted[0].System)))
+}
+
+const leftOnOldNode = "Newer data stay on its old node, where the service may still be running."
+
+func takeOverQuestion(shown api.ActionPlan, now time.Time) string {
+	if shown.Promotion != nil {
+		return fmt.Sprintf("%s (%s)?", oneLine(shown.Summary), shown.Promotion.Loss())
+	}
+	return fmt.Sprintf("%s%s, on another node? %s", oneLine(shown.Summary), ageNote(shown.At, now), leftOnOldNode)
+}
+
+func ageNote(at, now time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf(" (%s old)", ago(now, at))
+}
+
+// bindToBackup names the backup that --from-backup means now, and keeps to it. The copy reports what is wrong with the flag.
+func (c *console) bindToBackup(ctx context.Context, client *api.Client, from *restoreSource) {
+	if from.backup == "" || from.at != "" {
+		return
+	}
+	all, _ := client.Backups(ctx, from.remote)
+	selector := backupSelector(from.backup)
+	until, notATime := time.Parse(time.RFC3339, selector)
+	for _, b := range all {
+		isMeant := selector == api.LatestBackup || notATime == nil && !b.At.Truncate(time.Second).After(until)
+		if isMeant {
+			from.backup = b.ID
+		}
+		if strings.HasPrefix(b.ID, from.backup) {
+			fmt.Fprintf(c.talk(), "Backup %s was made %s ago.\n", oneLine(b.ID), ago(c.now(), b.At))
+			return
+		}
+	}
+}

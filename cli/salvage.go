@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newSnapshotSalvageCommand(c *console) *cobra.Command {
+	var req api.SalvageRequest
+	cmd := &cobra.Command{
+		Use:   "salvage SERVICE[@GENERATION] [PATH...]",
+		Short: "List or bring back the files that a take-over left behind",
+		Long: "After a take-over, the old node saves its copy once it is back. This lists the files that only that copy has.\n\n" +
+			"With paths, the missing files below them are added to the running service; . is all. No file is overwritten.\n" +
+			"--dismiss ends the problem writes_lost, and deletes nothing.",
+		Example:           "  isonomia snapshots salvage volume-uploads\n  isonomia snapshots salvage volume-uploads 2027/01\n  isonomia snapshots salvage volume-uploads --dismiss",
+		Args:              between(1, math.MaxInt),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
+			if req.Service, req.Generation, err = parseGeneration(args[0]); err != nil {
+				return err
+			}
+			req.Paths = args[1:]
+			if slices.Contains(req.Paths, "") {
+				return usagef("write . for all files", "a path is empty")
+			}
+			show := c.display()
+			meter := show.Meter("comparing")
+			found, err := client.Salvage(cmd.Context(), req)
+			meter.End()
+			show.Close()
+			if err != nil {
+				return err
+			}
+			if c.json {
+				return c.printJSON(found)
+			}
+			c.saySalvage(req, found)
+			return nil
+		}),
+	}
+	systemFlag(cmd, &req.System)
+	cmd.Flags().BoolVar(&req.Dismiss, "dismiss", false, "end the problem; the saved copy stays until isonomia gc --strays")
+	return cmd
+}
+
+var salvageStatuses = map[api.SalvageStatus]string{
+	api.SalvageMissing: "missing",
+	api.SalvageFetched: "brought back",
+	api.SalvageTaken:   "has a file of this name",
+	api.SalvageJournal: "left out: a database's journal",
+}
+
+func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
+	for _, loss := range found.Losses {
+		c.sayf("%s.", oneLine(loss))
+	}
+	snapshot := fmt.Sprintf("%s@%d", oneLine(req.Service), found.Generation)
+	switch {
+	case len(found.Losses) == 0 && (found.Generation == 0 || req.Dismiss):
+		c.sayf("No take-over has left writes of %s behind.", oneLine(req.Service))
+	case req.Dismiss:
+		c.sayf("That is dismissed. Nothing was deleted.")
+		return
+	case found.Whole:
+		c.sayf("Single files of these data are of no use. To load the copy elsewhere: isonomia snapshots export %s", snapshot)
+	case found.Generation != 0:
+		c.saySalvagedFiles(snapshot, found)
+	}
+	if len(found.Losses) > 0 {
+		c.sayf("When you are done: isonomia snapshots salvage %s --dismiss", oneLine(req.Service))
+	}
+}
+
+func (c *console) saySalvagedFiles(snapshot string, found api.Salvage) {
+	if len(found.Files) == 0 {
+		c.sayf("%s has no new or changed file.", snapshot)
+		return
+	}
+	var t table
+	t.head(c.paint(), "FILE", "SIZE", "IN THE SERVICE")
+	counts := map[api.SalvageStatus]int{}
+	for _, f := range found.Files {
+		counts[f.Status]++
+		t.row(plain(f.Path), plain(byteSize(f.Size)), plain(salvageStatuses[f.Status]))
+	}
+	fmt.Fprintf(c.out, "\n%s\n", t.render(c.wrapWidth()))
+	if found.More {
+		c.sayf("Only the first %d files are listed.", len(found.Files))
+	}
+	if n := counts[api.SalvageMissing]; n > 0 {
+		c.sayf("To bring back %s: isonomia snapshots salvage %s .", count(n, "missing file"), snapshot)
+	}
+	if counts[api.SalvageTaken] > 0 {
+		c.sayf("To compare the others: isonomia snapshots resolve %s", snapshot)
+	}
+}
+
+// startEmpty is restore --empty.
+func (c *console) startEmpty(ctx context.Context, client *api.Client, req api.StartEmptyRequest, yes bool) error {
+	if req.DryRun {
+		return showDryRun(ctx, c, client.StartEmpty, req)
+	}
+	if !yes {
+		look := req
+		look.DryRun = true
+		shown, err := client.StartEmpty(ctx, look)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(c.talk(), renderActionPlan(shown, c.paint(), c.wrapWidth()))
+		if err := c.confirm(ctx, "Start it empty?"); err != nil {
+			return err
+		}
+	}
+	done, err := client.StartEmpty(ctx, req)
+	if err != nil {
+		return err
+	}
+	if c.json {
+		return c.printJSON(done)
+	}
+	c.sayf("%s starts empty; see isonomia status.", oneLine(req.Service))
+	return nil
+}

@@ -1,0 +1,116 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// journalSuffixes are SQLite's. It would apply such a file to another version of the database.
+var journalSuffixes = []string{"-wal", "-shm", "-journal"}
+
+// Salvage lists the files that stray has anew or changed since base, and adds those below paths that the target lacks. The
+// target's state must be plain files, and may be in use.
+func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, stray state.Snapshot, paths []string) ([]api.SalvagedFile, error) {
+	defer d.Hold()()
+	files, err := d.changedFiles(ctx, s, base, stray)
+	if err != nil {
+		return nil, err
+	}
+	for _, chosen := range paths {
+		if chosen != "." && !slices.ContainsFunc(files, func(f api.SalvagedFile) bool { return isBelow(f.Path, chosen) }) {
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("snapshot %d has nothing of its own at %q", stray.Generation, chosen),
+				Hint: "Nothing was changed. Without a path, this command lists the files."}
+		}
+	}
+	live, err := t.Module.Dump(ctx, t.Instance, "", false)
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(live.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	for i := range files {
+		files[i].Status = statusIn(root, files[i].Path) // of all first: a database that is brought back needs its journal
+	}
+	for i := range files {
+		f := &files[i]
+		if f.Status != api.SalvageMissing || !slices.ContainsFunc(paths, func(chosen string) bool { return isBelow(f.Path, chosen) }) {
+			continue
+		}
+		switch err := d.addFile(ctx, stray, f.Path, root); {
+		case errors.Is(err, fs.ErrExist):
+			f.Status = api.SalvageTaken
+		case err != nil:
+			return nil, fmt.Errorf("bring back %q: %w", f.Path, err)
+		default:
+			f.Status = api.SalvageFetched
+		}
+	}
+	return files, nil
+}
+
+func isBelow(file, dir string) bool {
+	return dir == "." || file == dir || strings.HasPrefix(file, dir+"/")
+}
+
+func statusIn(root *os.Root, file string) api.SalvageStatus {
+	if _, err := root.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
+		return api.SalvageTaken
+	}
+	for _, suffix := range journalSuffixes {
+		if database, is := strings.CutSuffix(file, suffix); is && statusIn(root, database) == api.SalvageTaken {
+			return api.SalvageJournal
+		}
+	}
+	return api.SalvageMissing
+}
+
+func (d *Store) changedFiles(ctx context.Context, s *state.State, base, stray state.Snapshot) (files []api.SalvagedFile, _ error) {
+	var roots []snapshotstore.ID
+	for _, snap := range []state.Snapshot{base, stray} {
+		if err := d.Reach(ctx, s, snap); err != nil {
+			return nil, fmt.Errorf("snapshot %d of %s: %w", snap.Generation, snap.Service, err)
+		}
+		root, err := snapshotstore.ParseID(snap.ID)
+		if err != nil {
+			return nil, err
+		}
+		roots = append(roots, root)
+	}
+	err := d.cfg.Objects.DiffState(ctx, roots[0], roots[1], func(c snapshotstore.Change) error {
+		if c.New != nil && c.New.Kind != tree.Dir {
+			files = append(files, api.SalvagedFile{Path: c.Path, Size: int64(c.New.Size)})
+		}
+		return nil
+	})
+	return files, err
+}
+
+// addFile adds one file of a snapshot, with the directories above it.
+func (d *Store) addFile(ctx context.Context, snap state.Snapshot, file string, root *os.Root) error {
+	r, w := io.Pipe()
+	var exporting sync.WaitGroup
+	defer exporting.Wait()
+	defer r.Close()
+	exporting.Go(func() {
+		w.CloseWithError(d.read(ctx, snap, func(from snapshotstore.Contents, id snapshotstore.ID) error {
+			return from.ExportPart(ctx, id, file, w)
+		}))
+	})
+	return filecopy.Add(r, root)
+}

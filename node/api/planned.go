@@ -1,0 +1,79 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A request that gives up data may carry the plan that a person has agreed to. It then does no more than that.
+
+// Allows reports whether the plan has named files. A nil plan allows all.
+func (plan *GC) Allows(c CollectedState) bool {
+	return plan == nil || slices.ContainsFunc(plan.States, func(shown CollectedState) bool {
+		samePlace := shown.Service == c.Service && shown.Container == c.Container && shown.Node == c.Node
+		return samePlace && (shown.Last || !c.Last) && (shown.Damaged || !c.Damaged)
+	})
+}
+
+// AllowsSnapshot reports whether the plan has named a snapshot. Of one that the run itself has taken on a node, it must have
+// said that none is kept.
+func (plan *GC) AllowsSnapshot(x DroppedSnapshot, justTakenOn string) bool {
+	if plan == nil {
+		return true
+	}
+	isNamed := func(shown DroppedSnapshot) bool {
+		return shown.Service == x.Service && shown.Container == x.Container && shown.Generation == x.Generation && shown.ID == x.ID
+	}
+	keepsNone := func(shown CollectedState) bool {
+		return shown.Erased && shown.Service == x.Service && shown.Container == x.Container && shown.Node == justTakenOn
+	}
+	return slices.ContainsFunc(plan.Snapshots, isNamed) || slices.ContainsFunc(plan.States, keepsNone)
+}
+
+// Beyond says what a removal would give up that its plan did not name; "" if nothing, or if the plan is nil.
+func (r Removal) Beyond(plan *Removal) string {
+	if plan == nil {
+		return ""
+	}
+	if r.Up && !plan.Up {
+		return r.Node + " is back"
+	}
+	for _, now := range r.States {
+		if !slices.ContainsFunc(plan.States, now.isNoWorseThan) {
+			return "more of the data of " + now.Service + " would be lost"
+		}
+	}
+	for _, now := range r.Lost {
+		wasNamed := func(shown DataCopy) bool {
+			return shown.System == now.System && shown.Service == now.Service && shown.Kind == now.Kind && shown.Generation == now.Generation
+		}
+		runsThere := func(shown RemovedState) bool { return shown.System == now.System && shown.Service == now.Service }
+		isTakenSince := r.Up && now.At.After(plan.At) && slices.ContainsFunc(plan.States, runsThere)
+		if !isTakenSince && !slices.ContainsFunc(plan.Lost, wasNamed) {
+			return fmt.Sprintf("%s has the only copy of more data of %s", r.Node, now.Service)
+		}
+	}
+	return ""
+}
+
+func (s RemovedState) isNoWorseThan(shown RemovedState) bool {
+	sameService := s.System == shown.System && s.Service == shown.Service
+	return sameService && RestoreSource{s.Generation, s.Promotion}.IsNoWorseThan(&RestoreSource{shown.Generation, shown.Promotion})
+}
+
+// RestoreSource is the snapshot or the replica from which a service goes on.
+type RestoreSource struct {
+	Generation uint64     `json:"generation,omitempty"`
+	Promotion  *Promotion `json:"promotion,omitempty"`
+}
+
+// IsNoWorseThan reports whether the source has all that the planned one has. Any is as good as nil.
+func (s RestoreSource) IsNoWorseThan(planned *RestoreSource) bool {
+	switch {
+	case planned == nil:
+		return true
+	case s.Promotion == nil:
+		return planned.Promotion == nil && s.Generation >= planned.Generation
+	}
+	return !s.Promotion.Unproven || planned.Promotion == nil || *s.Promotion == *planned.Promotion
+}

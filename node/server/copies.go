@@ -1,0 +1,81 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// getCopies lists the copies that State knows, and the leftovers of moves on the nodes that answer.
+func (n *Server) getCopies(r *http.Request) (any, error) {
+	s, _, err := n.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	system := systemOf(r.URL.Query().Get("system"))
+	all := listable(s, s.AllCopies(system+"/"))
+	out := append(describeCopies(s, all), n.leftovers(r.Context(), s, system, all)...)
+	if service := r.URL.Query().Get("service"); service != "" {
+		out = slices.DeleteFunc(out, func(x api.DataCopy) bool { return x.Service != service && x.Service+"/"+x.Container != service })
+	}
+	slices.SortStableFunc(out, func(a, b api.DataCopy) int { return cmp.Compare(a.Service, b.Service) })
+	return out, nil
+}
+
+// listable leaves out what other copies stand for: a database in its server, and the earlier parts of a chain.
+func listable(s *state.State, all state.Copies) state.Copies {
+	return all.Where(func(x state.Copy) bool {
+		if x.Kind == state.CopySnapshot {
+			return !plan.Superseded(s, *x.Snapshot)
+		}
+		return x.Kind != state.CopyLive || s.Custody.At(x.Component).Carrier == ""
+	})
+}
+
+func describeCopies(s *state.State, all state.Copies) []api.DataCopy {
+	type place struct{ node, remote string }
+	asked := map[place]bool{}
+	only := map[state.Copy]bool{}
+	out := []api.DataCopy{}
+	for _, x := range all {
+		if at := (place{x.Node, x.Remote}); !asked[at] {
+			asked[at] = true
+			for _, lost := range all.LostWithout(func(y state.Copy) bool { return place{y.Node, y.Remote} == at }) {
+				only[lost] = true
+			}
+		}
+		out = append(out, describeCopy(s, x, only[x]))
+	}
+	return out
+}
+
+func describeCopy(s *state.State, x state.Copy, only bool) api.DataCopy {
+	out := api.DataCopy{Kind: api.CopyKind(x.Kind), Node: s.NodeName(x.Node), Remote: x.Remote, At: x.At, InReach: x.InReach, Only: only,
+		Generation: x.Snapshot.Generation, Stray: x.Snapshot.Kind().IsStray(), Current: x.Kind == state.CopyLive || x.Replica.HasAll()}
+	out.System, out.Service, out.Container = state.SplitCustodyKey(x.Component)
+	return out
+}
+
+// leftovers returns the files of which only their nodes know.
+func (n *Server) leftovers(ctx context.Context, s *state.State, system string, known state.Copies) (out []api.DataCopy) {
+	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.whyGone), nodesByName(s), system, n.cfg.Agent.Garbage.Components) {
+		for _, component := range state.SortedKeys(a.Value) {
+			isListed := slices.ContainsFunc(known, func(x state.Copy) bool {
+				return x.Component == component && x.Node == a.Node && !x.IsStored()
+			})
+			isInUse := plan.Hosts(s, a.Node, component) && !s.IsLost(component)
+			if isListed || isInUse {
+				continue
+			}
+			old := state.Copy{Kind: state.CopyOld, Component: component, Node: a.Node, InReach: true, At: plan.LastUsed(s, component, a.Node), Snapshot: &state.Snapshot{}}
+			out = append(out, describeCopy(s, old, !a.Value[component]))
+		}
+	}
+	return out
+}

@@ -1,0 +1,150 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// salvage tells what take-overs have left of a service's writes, brings files back, or dismisses the problem.
+func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
+	req.System = systemOf(req.System)
+	out := api.Salvage{Losses: []string{}, Files: []api.SalvagedFile{}, Generation: req.Generation}
+	if req.Dismiss && len(req.Paths) > 0 {
+		return out, &api.Error{Code: api.CodeUsage, Message: "a request either brings files back or dismisses their loss", Hint: "Do one after the other."}
+	}
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return out, err
+	}
+	var losses []state.Loss
+	for _, loss := range s.Losses.Prefix(req.System + "/" + req.Service + "/") {
+		if req.Generation == 0 || loss.Stray == req.Generation {
+			losses = append(losses, loss)
+			out.Losses = append(out.Losses, health.DescribeLoss(s, loss))
+			out.Generation = cmp.Or(loss.Stray, out.Generation)
+		}
+	}
+	if err := unknownService(s, api.GCRequest{System: req.System, Services: []string{req.Service}}, nil); err != nil && len(losses) == 0 {
+		return out, err
+	}
+	switch {
+	case req.Dismiss:
+		return out, n.dismiss(ctx, req, losses)
+	case out.Generation == 0 && len(req.Paths) > 0:
+		return out, &api.Error{Code: api.CodeNotFound, Message: "no take-over has left a saved copy of " + req.Service,
+			Hint: "To take files from another snapshot, give its number: see isonomia snapshots " + req.Service + "."}
+	case out.Generation == 0:
+		return out, nil
+	}
+	req.Generation = out.Generation
+	found, err := n.salvageFiles(ctx, s, req)
+	out.Whole = found.Whole
+	out.More = found.More || len(found.Files) > maxDiff
+	out.Files = append(out.Files, found.Files[:min(len(found.Files), maxDiff)]...)
+	return out, err
+}
+
+func (n *Server) dismiss(ctx context.Context, req api.SalvageRequest, losses []state.Loss) error {
+	for _, loss := range losses {
+		if err := n.Propose(ctx, state.DismissLoss{Key: loss.Key()}); err != nil {
+			return err
+		}
+		n.cfg.Emit(api.Event{Kind: "take-over", System: req.System, Service: req.Service, By: access.Asker(ctx, ""),
+			Message: "dismissed: " + health.DescribeLoss(n.fsm.State(), loss)})
+	}
+	return nil
+}
+
+func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.SalvageRequest) (api.Salvage, error) {
+	r, err := custodian(s, req.System, req.Service)
+	if err != nil {
+		return api.Salvage{}, err
+	}
+	stray, err := refusalAsAPI(reconcile.KeptSnapshot(s, r.CustodyKey(), req.Generation))
+	if err != nil {
+		return api.Salvage{}, err
+	}
+	for i, chosen := range req.Paths {
+		req.Paths[i] = path.Join(".", chosen)
+	}
+	return rpc.On(ctx, callSalvage, n.nodes, r.Node, req, func(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
+		out, err := n.cfg.Agent.Salvage(ctx, r, baseOf(s, stray), stray, req.Paths)
+		if out.Whole && len(req.Paths) > 0 {
+			err = &api.Error{Code: api.CodeConflict, Message: "single files would damage the data of " + r.Service,
+				Hint: fmt.Sprintf("Take the whole copy out, and load it elsewhere: isonomia snapshots export %s@%d", r.Service, stray.Generation)}
+		}
+		return out, err
+	})
+}
+
+// baseOf returns the snapshot from which the service went on without a stray, or else its newest.
+func baseOf(s *state.State, stray state.Snapshot) state.Snapshot {
+	copies := s.Copies(stray.CustodyKey())
+	for _, loss := range s.LossesOf(stray.CustodyKey()) {
+		if loss.Stray == stray.Generation && copies.Reaches(loss.Base) {
+			base, _ := s.SnapshotByID(stray.CustodyKey(), loss.Base)
+			return base
+		}
+	}
+	best, _ := copies.Best(func(x state.Copy) bool { return x.Kind == state.CopySnapshot && x.InReach })
+	return *best.Snapshot
+}
+
+// postStartEmpty lets a service whose data are lost begin anew.
+func (n *Server) postStartEmpty(r *http.Request) (any, error) {
+	req, err := decode[api.StartEmptyRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	req.System = systemOf(req.System)
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	for component, held := range s.Custody.Prefix(req.System + "/" + req.Service + "/") {
+		if !s.CanStartEmpty(component) {
+			continue
+		}
+		p := emptyPlan(s, component)
+		if req.DryRun {
+			return p, nil
+		}
+		// Otherwise it could start on what a move has left behind.
+		old := n.askAllForGarbage(r, api.GCRequest{System: req.System, Services: []string{req.Service}})
+		if i := slices.IndexFunc(old.States, func(x api.CollectedState) bool { return x.Error != "" }); i >= 0 {
+			return nil, fmt.Errorf("the old copy of %s on %s is in the way: %s", req.Service, old.States[i].Node, old.States[i].Error)
+		}
+		if err := n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: held.Epoch}); err != nil {
+			return nil, err
+		}
+		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "it starts empty, by request"})
+		return p, nil
+	}
+	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s has no service %q whose data are lost", req.System, req.Service),
+		Hint: "Data count as lost once their node is removed. See isonomia status."}
+}
+
+func emptyPlan(s *state.State, component string) api.ActionPlan {
+	_, service, _ := state.SplitCustodyKey(component)
+	p := newActionPlan("Start %s without data", service)
+	p.stepf("Its old copies on other nodes become stray snapshots.")
+	p.stepf("%s starts as if it were new. New snapshots and backups have those data, and older ones expire as usual.", service)
+	for _, x := range s.Copies(component) {
+		if x.Snapshot.ID != "" {
+			p.warnf("%s still has its snapshot %d, of %s", cmp.Or(s.NodeName(x.Node), "remote "+x.Remote), x.Snapshot.Generation, x.At.UTC().Format(time.RFC3339))
+		}
+	}
+	return p.ActionPlan
+}
