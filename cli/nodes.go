@@ -327,7 +327,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 				for _, s := range look.States {
 					fmt.Fprintln(c.talk(), oneLine(removedState(s, c.now())))
 				}
-				for _, line := range slices.Concat(onlyThere(look.Lost, c.now()), exposures(look)) {
+				for _, line := range slices.Concat(onlyThere(look.Lost, c.now()), unasked(look), exposures(look)) {
 					fmt.Fprintln(c.talk(), oneLine(line))
 				}
 				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
@@ -360,6 +360,13 @@ func removeQuestion(r api.Removal) string {
 		return fmt.Sprintf("%s is up. Cut it off now, for ever?", oneLine(r.Node))
 	}
 	return fmt.Sprintf("Remove %s for ever?", oneLine(r.Node))
+}
+
+func unasked(r api.Removal) (lines []string) {
+	for _, system := range r.Unasked {
+		lines = append(lines, fmt.Sprintf("system %s lacks writes, and %s cannot be asked whether an old copy there has them: keep its disk", system, r.Node))
+	}
+	return lines
 }
 
 // exposures returns what the operator must replace, because a removed node knows it.

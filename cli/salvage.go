@@ -69,7 +69,7 @@ func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
 		c.sayf("That is dismissed. Nothing was deleted.")
 		return
 	case found.Whole:
-		c.sayf("Single files of these data are of no use. To load the copy elsewhere: isonomia snapshots export %s", snapshot)
+		c.sayf("Single files of these data cannot be brought back. To load the copy elsewhere: isonomia snapshots export %s", snapshot)
 	case found.Generation != 0:
 		c.saySalvagedFiles(snapshot, found)
 	}

@@ -194,6 +194,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordRefusals()
 	s.recordBounds()
 	s.recordRecovery()
+	s.recordLosses()
 
 	out := recordedLog{Entries: s.entries}
 	for _, state := range s.log[1:] {

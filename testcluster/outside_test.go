@@ -29,7 +29,7 @@ func TestFromOutside_Long(t *testing.T) {
 	const seed = 1
 	for hosts, plans := range map[int][]roundPlan{
 		1: {{operation: "snapshot/album"}, {operation: "deploy/notes"}, {operation: "deploy-errors/album"}, {operation: "restore/album"}, {fault: "power-off/all", brief: true}},
-		3: {{operation: "secret/notes"}, {fault: "power-off/first"}, {operation: "drain"}},
+		3: {{operation: "secret/notes"}, {fault: "power-off/first"}, {operation: "drain"}, {operation: "gc"}},
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {
 			t.Parallel()
@@ -223,7 +223,7 @@ func (r *outsideRound) auditData(victim *Node, copied period) {
 			r.t.Fatalf("audit %s: %v", app, err)
 		}
 		r.record(func(j *outsideJournal) {
-			if app == albumApp && victim != nil && node != victim.Name {
+			if app == albumApp && victim != nil && node != victim.Name && j.toldOfLoss(copied.from) {
 				j.rewinds = append(j.rewinds, dataRewind{app: app, saved: copied, loads: j.faults[len(j.faults)-1].period, node: victim.Name})
 			}
 			j.audits = append(j.audits, audit)

@@ -152,3 +152,11 @@ func (r *outsideRecorder) read() (copied outsideJournal) {
 	})
 	return copied
 }
+
+func isLoss(p api.Problem) bool { return p.Code == "writes_lost" }
+
+// toldOfLoss reports whether status has said since a time that the uploads lack writes.
+func (j outsideJournal) toldOfLoss(since time.Duration) bool {
+	ofUploads := func(p api.Problem) bool { return isLoss(p) && p.Service == uploadsVolume }
+	return slices.ContainsFunc(j.looks, func(l statusLook) bool { return l.to > since && slices.ContainsFunc(l.problems, ofUploads) })
+}

@@ -35,6 +35,9 @@ var ownerOperations = map[string]ownerOperation{
 	"restore/notes":        {do: func(r *outsideRound) { r.restore(notesApp, "db") }},
 	"restore/album":        {do: func(r *outsideRound) { r.restore(albumApp, uploadsVolume) }},
 	"drain":                {do: (*outsideRound).drain, hosts: 3, unprotects: true},
+	"move-back":            {do: (*outsideRound).moveBack, hosts: 3, alone: true},
+	"gc":                   {do: (*outsideRound).collectGarbage},
+	"remove":               {do: (*outsideRound).removeUploadsHost, hosts: 3, alone: true},
 	"replace-node":         {do: (*outsideRound).replaceOldest, alone: true},
 	"upgrade":              {do: (*outsideRound).upgrade, alone: true},
 	"recover":              {do: (*outsideRound).loseAndRecover, alone: true},
@@ -122,6 +125,40 @@ func (r *outsideRound) drain() {
 	name := r.chosen.Name
 	r.owner.run("isonomia drain --yes --timeout %v %s", smokeTimeout, name)
 	r.untilDone(func() ownerCommand { return r.owner.run("isonomia drain --undo %s", name) })
+}
+
+// moveBack drains the host of the uploads until they are on one that has an old copy.
+func (r *outsideRound) moveBack() {
+	left := map[*Node]bool{}
+	for host := uploadsHost(r); !left[host]; host = uploadsHost(r) {
+		left[host] = true
+		r.chosen = host
+		r.drain()
+		r.demand(healDemand{why: "the drain of " + host.Name})
+	}
+}
+
+func (r *outsideRound) collectGarbage() {
+	for _, app := range webApps {
+		r.owner.run("isonomia gc --yes --keep 1 --strays --system %s", app)
+	}
+}
+
+// removeUploadsHost replaces a machine that was shut down for good, so no write may be missing afterwards.
+func (r *outsideRound) removeUploadsHost() {
+	old := uploadsHost(r)
+	added := r.spare
+	added.Start()
+	r.awaitServing(added)
+	r.hosts = append(slices.DeleteFunc(slices.Clone(r.hosts), func(n *Node) bool { return n == old }), added)
+	r.spare = old
+	r.pointDNSAt(r.hosts)
+	over := r.note(struckFault{name: faultPowerOff, cause: old.Name})
+	old.PowerFails()
+	old.PowerOff()
+	r.owner.insist("isonomia remove --yes %s", old.Name)
+	r.empty(old)
+	over()
 }
 
 // replaceOldest adds the spare machine, changes the DNS records, and lets the oldest member leave.

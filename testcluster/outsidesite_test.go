@@ -217,12 +217,26 @@ func (s *outsideSite) demand(d healDemand) {
 		if j.unmet(d) == "" {
 			return true
 		}
+		if !d.despite {
+			s.dismissLosses(j)
+		}
 		if !d.despite && j.now > pasted+ownerPatience {
 			s.owner.pasteHints()
 			pasted = s.now()
 		}
 		return false
 	})
+}
+
+// dismissLosses accepts what take-overs have cost. The audit allows no other loss.
+func (s *outsideSite) dismissLosses(j outsideJournal) {
+	for _, look := range j.looks[max(0, len(j.looks)-1):] {
+		for _, p := range look.problems {
+			if isLoss(p) {
+				s.owner.enter(ownerCommand{line: p.Hint + " --dismiss", want: anyExit})
+			}
+		}
+	}
 }
 
 // status returns what the laptop is told of an application.

@@ -152,3 +152,24 @@ func LastUsed(s *state.State, component, node string) time.Time {
 	}
 	return last
 }
+
+// LackWrites returns the systems with writes that are lost or out of reach, other than those on a node. What a move or a replica has
+// left on that node may then be their last copy, and State does not list it.
+func LackWrites(s *state.State, node string) []string {
+	systems := map[string]bool{}
+	note := func(component string) {
+		system, _, _ := state.SplitCustodyKey(component)
+		systems[system] = true
+	}
+	for _, loss := range s.Losses.Refs("") {
+		if loss.Node != node && !loss.Clean {
+			note(loss.Component)
+		}
+	}
+	for component, held := range s.Custody.Refs("") {
+		if held.Node != node && !isHeldInReach(s, component) {
+			note(component)
+		}
+	}
+	return state.SortedKeys(systems)
+}

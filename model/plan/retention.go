@@ -79,8 +79,15 @@ func keepInReach(s *state.State, component string, kept map[uint64]bool) {
 		kept[best.Snapshot.Generation] = true
 	}
 	for _, loss := range s.LossesOf(component) {
-		if base, ok := s.SnapshotByID(component, loss.Base); ok && !loss.Gone && !loss.Dismissed {
+		if loss.Dismissed {
+			continue
+		}
+		if base, ok := s.SnapshotByID(component, loss.Base); ok && !loss.Gone {
 			kept[base.Generation] = true
+		}
+		wasPassedOver := func(x state.Copy) bool { return x.IsStored() && x.At.After(loss.Since) && !x.At.After(loss.At) }
+		if newer, ok := s.Copies(component).Best(wasPassedOver); ok && loss.Stray == 0 {
+			kept[newer.Snapshot.Generation] = true
 		}
 	}
 }

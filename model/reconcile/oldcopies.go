@@ -43,7 +43,10 @@ func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
 	if x.Component != r.CustodyKey() || x.Carrier != r.Carrier || leftByTakeOver {
 		return false
 	}
-	return x == MoveReceipt(s, r, x.Snapshot) || s.Copies(x.Component).Reaches(x.Snapshot)
+	isConverting := x.Snapshot == ""
+	keepsItsName := s.Custody.Has(x.Component) || isConverting // under another one, a take-over would not show
+	isContinued := keepsItsName && x == MoveReceipt(s, r, x.Snapshot)
+	return isContinued || s.Copies(x.Component).Reaches(x.Snapshot)
 }
 
 // NeedsStray reports whether the dump of the copy on r's node must be recorded. A snapshot with the same id is not enough if the

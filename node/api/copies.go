@@ -54,7 +54,7 @@ type SalvageRequest struct {
 type Salvage struct {
 	Losses     []string `json:"losses"`     // for people
 	Generation uint64   `json:"generation"` // 0: no old copy is saved
-	// Whole says that the data are a database's or a repository's, of which single files are of no use.
+	// Whole says that single files cannot be brought back: the data are a database's or a repository's, or are not deployed.
 	Whole bool           `json:"whole,omitempty"`
 	Files []SalvagedFile `json:"files"`
 	More  bool           `json:"more,omitempty"` // Files is cut short

@@ -61,6 +61,8 @@ type Removal struct {
 	// Lost lists the copies whose data no other node or remote within reach had, at the time At.
 	Lost []DataCopy `json:"lost,omitempty"`
 	At   time.Time  `json:"at,omitzero"`
+	// Unasked lists the systems whose newest data another node has taken out of reach. This one is down, and may have old copies of them.
+	Unasked []string `json:"unasked,omitempty"`
 }
 
 // RemovedState is a state that was on a removed node, and the snapshot from which it goes on.

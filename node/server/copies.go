@@ -20,7 +20,7 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	}
 	system := systemOf(r.URL.Query().Get("system"))
 	all := listable(s, s.AllCopies(system+"/"))
-	out := append(describeCopies(s, all), n.leftovers(r.Context(), s, system, all)...)
+	out := append(describeCopies(s, all), n.leftovers(r.Context(), s, system, nodesByName(s), all)...)
 	if service := r.URL.Query().Get("service"); service != "" {
 		out = slices.DeleteFunc(out, func(x api.DataCopy) bool { return x.Service != service && x.Service+"/"+x.Container != service })
 	}
@@ -63,8 +63,8 @@ func describeCopy(s *state.State, x state.Copy, only bool) api.DataCopy {
 }
 
 // leftovers returns the files of which only their nodes know.
-func (n *Server) leftovers(ctx context.Context, s *state.State, system string, known state.Copies) (out []api.DataCopy) {
-	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.whyGone), nodesByName(s), system, n.cfg.Agent.Garbage.Components) {
+func (n *Server) leftovers(ctx context.Context, s *state.State, system string, nodes []string, known state.Copies) (out []api.DataCopy) {
+	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.whyGone), nodes, system, n.cfg.Agent.Garbage.Components) {
 		for _, component := range state.SortedKeys(a.Value) {
 			isListed := slices.ContainsFunc(known, func(x state.Copy) bool {
 				return x.Component == component && x.Node == a.Node && !x.IsStored()
@@ -78,4 +78,20 @@ func (n *Server) leftovers(ctx context.Context, s *state.State, system string, k
 		}
 	}
 	return out
+}
+
+// onlyOn returns the copies whose data would go with a node.
+func (n *Server) onlyOn(ctx context.Context, s *state.State, node state.Node) (lost []api.DataCopy) {
+	all := listable(s, s.AllCopies(""))
+	for _, x := range all.LostWithout(state.On(node.ID)) {
+		lost = append(lost, describeCopy(s, x, true))
+	}
+	for _, system := range plan.LackWrites(s, node.ID) { // elsewhere the live data contain what moves have left
+		files := n.leftovers(ctx, s, system, []string{node.ID}, all)
+		lost = append(lost, slices.DeleteFunc(files, func(x api.DataCopy) bool { return !x.Only })...)
+	}
+	slices.SortStableFunc(lost, func(a, b api.DataCopy) int {
+		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service))
+	})
+	return lost
 }

@@ -69,6 +69,9 @@ func (n *Server) dismiss(ctx context.Context, req api.SalvageRequest, losses []s
 
 func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.SalvageRequest) (api.Salvage, error) {
 	r, err := custodian(s, req.System, req.Service)
+	if api.CodeOf(err) == api.CodeNotFound && len(req.Paths) == 0 { // it is undeployed, or has another name
+		return api.Salvage{Whole: true}, nil
+	}
 	if err != nil {
 		return api.Salvage{}, err
 	}

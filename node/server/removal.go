@@ -58,8 +58,9 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		}
 	}
 	out.At = time.Now().UTC()
-	for _, x := range listable(s, s.AllCopies("")).LostWithout(state.On(node.ID)) {
-		out.Lost = append(out.Lost, describeCopy(s, x, true))
+	out.Lost = n.onlyOn(r.Context(), s, node)
+	if node.Down {
+		out.Unasked = plan.LackWrites(s, node.ID)
 	}
 	if err := n.mayRemove(s, node); err != nil || req.DryRun {
 		return out, err

@@ -93,6 +93,7 @@ await step("each view has a link, and shows markup as text", async () => {
     [`${SYSTEM}/services/web`, "main:has(canvas) header", MARKUP],
     [`${SYSTEM}/services/talker/logs`, ".log-line", MARKUP],
     [`${SYSTEM}/services/notes/snapshots`, "tr", "notes@1"],
+    [`${SYSTEM}/services/notes/snapshots`, "tr", "Live data"],
     ["/nodes", ".meter", "64 MB reserved"],
     ["/nodes/n1", ".facts", MARKUP],
     ["/backups", "main:has(.lane .drill.ok) tr", "far"],

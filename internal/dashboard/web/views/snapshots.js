@@ -8,6 +8,7 @@ import { muted, tag, time } from "../components/text.js";
 import { bytes, command } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
+import { Copies } from "./copies.js";
 import { Timeline } from "./timeline.js";
 
 /** @param {{system: string, service: string}} props */
@@ -18,14 +19,16 @@ export function Snapshots({ system, service }) {
   /** Each type numbers its own snapshots, and a restore takes those of the present one. @param {Api["Snapshot"]} snapshot */
   const offer = (snapshot) =>
     present && present.container !== snapshot.container ? muted(`As ${snapshot.container}`) : actionButton(restore(snapshot));
+  const copies = h(Copies, { system, service });
   return loaded(useQuery("/v1/snapshots", { system, service }), (snapshots) => {
     if (snapshots.length === 0) {
-      return empty(
+      const none = empty(
         "camera",
         "No snapshots yet",
         'Take one now, or give the state block an interval: every = "15m".',
         command(`snapshot ${service}`, system),
       );
+      return [none, copies];
     }
     const kept = table(
       snapshots,
@@ -48,6 +51,6 @@ export function Snapshots({ system, service }) {
       ],
       10,
     );
-    return [section("Kept snapshots", kept), h(Timeline, { of: { system, service } })];
+    return [section("Kept snapshots", kept), copies, h(Timeline, { of: { system, service } })];
   });
 }

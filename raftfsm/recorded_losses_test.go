@@ -1,0 +1,51 @@
+package raftfsm
+
+import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// recordLosses gives a node two states, has one taken over from its backup, and loses the other with the node.
+func (s *sim) recordLosses() {
+	const system = "losses"
+	a := s.admit("loser")
+	for i, service := range []string{"backed-up", "alone"} {
+		s.activate(state.InstanceSpec{Key: state.InstanceKey(a, service), System: system, Service: service, Node: a, Container: "volume", Managed: true}, uint64(i))
+	}
+	snap := state.Snapshot{System: system, Service: "backed-up", Container: "volume", Generation: 1, ID: "last", Node: a, At: s.now, Encrypted: true}
+	component := snap.CustodyKey()
+	s.accept(state.TakeSnapshot{Snapshot: snap, Epoch: 1}, state.SetRemote{Config: state.RemoteConfig{Name: system, URL: "file:///far"}})
+	s.accept(state.ClaimRemote{Name: system, Revision: s.state.Remotes.At(system).Revision})
+	s.accept(state.RecordTask{Name: system, Claim: s.state.Remotes.At(system).Claim, Copies: map[string]state.OffsiteCopy{component: plan.CopyOf([]state.Snapshot{snap})}})
+
+	s.accept(state.SwitchOff{ID: a, Epoch: 1, Saved: map[string]string{component: snap.Key(), "no/such/state": snap.Key()}})
+	s.accept(state.TakeOver{System: system, Service: snap.Service, Container: snap.Container, Node: a, Epoch: 2, Snapshot: 1, At: s.now.Add(time.Hour)})
+	loss := s.state.LossesOf(component)[0]
+	snap.ID = "newer"
+	snap.Stray = true
+	snap.Worth = state.WorthSpare
+	s.accept(state.MarkUp{ID: a, Epoch: 2}, state.TakeSnapshot{Snapshot: snap, Epoch: 2, Foreign: true})
+	s.accept(state.SettleLoss{Key: loss.Key(), Node: a, Snapshot: snap.ID})
+	s.accept(state.DismissLoss{Key: loss.Key()})
+
+	s.accept(state.SwitchOff{ID: a, Epoch: 2}, state.RemoveNode{ID: a, At: s.now})
+	lost := state.CustodyKey(system, "alone", "volume")
+	s.accept(state.StartEmpty{Component: lost, Epoch: s.state.Custody.At(lost).Epoch})
+}
+
+func (s *sim) admit(id string) string {
+	s.accept(state.CreateToken{Token: state.Token{ID: id, UsesLeft: 1, Created: s.now, Expires: s.now.Add(time.Hour)}},
+		state.Admit{Token: id, Node: state.Node{ID: id, Name: id, StateMax: state.StateVersion}, Now: s.now})
+	return id
+}
+
+// activate adds an instance to the generation base of its system, and starts it.
+func (s *sim) activate(r state.InstanceSpec, base uint64) {
+	s.accept(state.Begin{Proposal: r.Key, System: r.System, Base: base, Kind: state.KindDeploy, At: s.now},
+		state.Part{Proposal: r.Key, Added: []state.InstanceSpec{r}}, state.Commit{Proposal: r.Key, Parts: 1})
+	s.accept(state.Reports{Node: r.Node, Epoch: 1, Items: []state.Report{{Instance: r.Key, Phase: state.Prepared}}})
+	s.accept(state.Claims{Node: r.Node, Epoch: 1, Items: []state.Claim{{Instance: r.Key, Phase: state.Starting, Generation: base + 1}}})
+	s.accept(state.Reports{Node: r.Node, Epoch: 1, Items: []state.Report{{Instance: r.Key, Phase: state.Active, Claim: s.state.Index}}})
+}
