@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,12 @@ var ErrRuntimeFails = errors.New("fails")
 
 // shortages are the errors of a machine that is busy or sick, and pass with that.
 var shortages = []error{os.ErrDeadlineExceeded, unix.ENOSPC, unix.EDQUOT, unix.EIO, unix.EROFS, unix.ENOMEM, unix.EAGAIN, unix.EMFILE, unix.ENFILE}
+
+// reportsShortage reports whether a runtime has run out of room or memory. It tells that only in words.
+func reportsShortage(err error) bool {
+	said := strings.ToLower(err.Error())
+	return strings.Contains(said, unix.ENOSPC.Error()) || strings.Contains(said, unix.ENOMEM.Error())
+}
 
 // retryAfter is how long a Choice without a runtime holds. One with a runtime holds until the installed programs change.
 const retryAfter = 30 * time.Second
@@ -105,7 +112,7 @@ func (c *chooser) tryEach(runtimes []string, dir string) (choice Choice) {
 			choice.Runtime = runtime
 			break
 		}
-		isShortage := slices.ContainsFunc(shortages, func(shortage error) bool { return errors.Is(err, shortage) })
+		isShortage := slices.ContainsFunc(shortages, func(shortage error) bool { return errors.Is(err, shortage) }) || reportsShortage(err)
 		if isShortage && !errors.Is(err, ErrUndecided) {
 			err = fmt.Errorf("%w: %w", ErrUndecided, err)
 		}
