@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -100,7 +101,8 @@ func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 		deployed(t, a.home.DeployDir(writeModel(t, map[string]string{"services.hcl": model}, nil), "--system", "bare"))
 	}
 	deployed(t, cli(t, a.home, "exec", "--system", "default", "album", "--", "sh", "-c", `echo one > "$STATE_DIRECTORY/index"`))
-	deployed(t, cli(t, a.home, "backup", "remote", "add", "far", "file://"+t.TempDir()))
+	deployed(t, cli(t, a.home, "recovery-key", filepath.Join(t.TempDir(), "key")))
+	deployed(t, cli(t, a.home, "backup", "remote", "add", "far", siteRemote))
 	deployed(t, cli(t, a.home, "backup", "run"))
 	dead.PowerOff()
 	says(t, a.insist("remove", dead.Name, "--yes"), 0, "in the backup on remote far", "waits for a restore", "live data (current)")

@@ -145,8 +145,8 @@ func (s *State) storedCopies(component string) (all Copies) {
 
 // backupsOn returns what the newest backup on a remote has of a component, but for the snapshots that were evicted there.
 func (s *State) backupsOn(remote, component string) (all Copies) {
-	have, known := s.Offsite.Get(OffsiteKey(remote, component))
-	if !known || s.Version < CopiesVersion {
+	have := s.Offsite.At(OffsiteKey(remote, component))
+	if have.Generation == 0 || s.Version < CopiesVersion {
 		return nil
 	}
 	listed := false
