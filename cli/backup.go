@@ -55,44 +55,41 @@ func newBackupCheckCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func newBackupPruneCommand(c *console) *cobra.Command {
-	var req api.BackupRequest
-	cmd := backupTaskCommand(c, api.BackupPrune, &req, &cobra.Command{
-		Short: "Drop the backups that have expired",
-		Long: "Drop the backups that isonomia backup list shows as expired. The cluster does so daily. Data that no backup needs\n" +
-			"any more are marked first, and deleted by a prune that comes a day later.",
-		Example: "  isonomia backup prune\n  isonomia backup prune --damaged --remote nas",
-	})
-	cmd.Flags().BoolVar(&req.Damaged, "damaged", false, "also drop damaged backups, except those with the last copy of a service's data")
-	return cmd
-}
-
 func backupTaskCommand(c *console, task api.BackupTask, req *api.BackupRequest, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Args, cmd.ValidArgsFunction = string(task), noArguments, cobra.NoFileCompletions
 	cmd.Flags().StringVar(&req.Name, "remote", "", "only the remote with this `NAME`")
 	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
-		show := c.display()
-		stop := showProgress(cmd.Context(), show, func(ctx context.Context) string { return describeUploads(ctx, client) })
-		report, err := client.RunBackupTask(cmd.Context(), task, *req)
-		stop()
-		show.Close()
-		switch {
-		case err != nil && cmd.Context().Err() != nil:
-			return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster continues the work", Hint: "See isonomia backup remote list."}
-		case err != nil:
-			return err
-		case c.json:
-			err = c.printJSON(report)
-		default:
-			sayOutcomes(c, "", report.Snapshots)
-			sayOutcomes(c, "remote ", report.Remotes)
-		}
-		if err == nil && !report.OK {
-			return exitStatus(exitFailed)
-		}
-		return err
+		return runBackupTask(cmd.Context(), c, client, task, *req)
 	})
 	return cmd
+}
+
+func runBackupTask(ctx context.Context, c *console, client *api.Client, task api.BackupTask, req api.BackupRequest) error {
+	show := c.display()
+	stop := showProgress(ctx, show, func(ctx context.Context) string { return describeUploads(ctx, client) })
+	report, err := client.RunBackupTask(ctx, task, req)
+	stop()
+	show.Close()
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster continues the work", Hint: "See isonomia backup remote list."}
+	case err != nil:
+		return err
+	}
+	return sayBackupReport(c, report)
+}
+
+func sayBackupReport(c *console, report api.BackupReport) (err error) {
+	if c.json {
+		err = c.printJSON(report)
+	} else {
+		sayOutcomes(c, "", report.Snapshots)
+		sayOutcomes(c, "remote ", report.Remotes)
+	}
+	if err == nil && !report.OK {
+		return exitStatus(exitFailed)
+	}
+	return err
 }
 
 func describeUploads(ctx context.Context, client *api.Client) string {

@@ -142,12 +142,13 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 
 func newRemoteSetCommand(c *console) *cobra.Command {
 	var f remoteFlags
+	var consent remoteConsent
 	var url string
 	var login, writable bool
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Change a remote's login or settings, or take it over",
-		Long: "Change what the flags name. A new login is tried first.\n\n" +
+		Long: "Change what the flags name. A new login is tried first. At a terminal it asks before it gives up snapshots or backups.\n\n" +
 			"--writable makes this cluster the one that writes and prunes the remote. The cluster that did so until now stops.\n\n" + remotelogin.Help,
 		Example:           "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
 		Args:              exactlyOne,
@@ -171,21 +172,35 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			changed, err := client.SetRemote(cmd.Context(), req)
-			if err != nil {
-				return err
-			}
-			if writable {
-				return sayRemote(c, changed, "is written by this cluster now, and by no other.")
-			}
-			return sayRemote(c, changed, "is changed.")
+			return setRemote(cmd.Context(), c, client, consent, req)
 		}),
 	}
 	f.register(cmd)
 	cmd.Flags().BoolVar(&login, "login", false, "read a new login from the environment or from files")
 	cmd.Flags().BoolVar(&writable, "writable", false, "take the remote over")
 	cmd.Flags().StringVar(&url, "url", "", "the `URL` to which the backups have moved; reads the login too")
+	cmd.Flags().BoolVar(&f.req.DropSnapshots, "drop-snapshots", false, "give up the snapshots that only this remote has, if its place lacks them")
+	cmd.Flags().BoolVar(&f.req.DisplaceWriter, "displace-writer", false, "take it over although another cluster has written there since the recovery")
+	consent.register(cmd)
 	return cmd
+}
+
+func setRemote(ctx context.Context, c *console, client *api.Client, consent remoteConsent, req api.RemoteRequest) (err error) {
+	change := api.RemotePlanRequest{Set: &req}
+	if consent.dryRun {
+		return showRemotePlan(ctx, c, client, change)
+	}
+	if req.Plan, err = consent.agree(ctx, c, client, change, "Change remote "+req.Name+"?"); err != nil {
+		return err
+	}
+	changed, err := client.SetRemote(ctx, req)
+	if err != nil {
+		return err
+	}
+	if takesOver := req.ReadOnly != nil && !*req.ReadOnly; takesOver {
+		return sayRemote(c, changed, "is written by this cluster now, and by no other.")
+	}
+	return sayRemote(c, changed, "is changed.")
 }
 
 // remoteURL returns "" for an unknown remote, which the node then refuses.
@@ -251,7 +266,8 @@ func renderRemotes(list []api.Remote, now time.Time, p painter, width int) strin
 }
 
 func newRemoteRemoveCommand(c *console) *cobra.Command {
-	var yes, dropSnapshots bool
+	var consent remoteConsent
+	var dropSnapshots bool
 	cmd := &cobra.Command{
 		Use:               "remove NAME",
 		Short:             "Stop using a remote",
@@ -260,19 +276,10 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 		Args:              exactlyOne,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if err := c.needsYes(yes, "backup remote remove"); err != nil {
-				return err
+			if consent.dryRun {
+				return showRemotePlan(cmd.Context(), c, client, api.RemotePlanRequest{Remove: args[0]})
 			}
-			if !yes {
-				if err := c.confirm(cmd.Context(), "Stop backing up to "+oneLine(args[0])+"? Only the recovery key will open its backups."); err != nil {
-					return err
-				}
-			}
-			remove := client.RemoveRemote
-			if dropSnapshots {
-				remove = client.RemoveRemoteWithSnapshots
-			}
-			gone, err := remove(cmd.Context(), args[0])
+			gone, err := removeRemote(cmd.Context(), c, client, consent, args[0], dropSnapshots)
 			if err != nil {
 				return err
 			}
@@ -280,6 +287,22 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&dropSnapshots, "drop-snapshots", false, "give up the snapshots that only this remote has")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	consent.register(cmd)
 	return cmd
+}
+
+func removeRemote(ctx context.Context, c *console, client *api.Client, consent remoteConsent, name string, dropSnapshots bool) (api.Remote, error) {
+	if err := c.needsYes(consent.yes, "backup remote remove"); err != nil {
+		return api.Remote{}, err
+	}
+	question := "Stop backing up to " + oneLine(name) + "? Only the recovery key will open its backups."
+	switch agreed, err := consent.agree(ctx, c, client, api.RemotePlanRequest{Remove: name}, question); {
+	case err != nil:
+		return api.Remote{}, err
+	case !dropSnapshots:
+		return client.RemoveRemote(ctx, name)
+	case agreed != nil:
+		return client.RemoveRemoteAsPlanned(ctx, *agreed)
+	}
+	return client.RemoveRemoteWithSnapshots(ctx, name)
 }

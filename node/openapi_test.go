@@ -279,6 +279,8 @@ func (n tour) backups(otherCluster tour) {
 	for _, task := range []string{"run", "check", "prune"} {
 		n.ask("POST /v1/backup/"+task, `{}`)
 	}
+	n.ask("POST /v1/backup/plan", `{"remove": "disk"}`)
+	n.ask("POST /v1/backup/prune-planned", `{"name": "disk", "plan": {"remote": "disk"}}`)
 	n.ask("POST /v1/drills", `{"service": "db"}`)
 	n.ask("POST /v1/drills/accept", `{"service": "db"}`)
 	n.ask("POST /v1/snapshots/copy", `{"service": "db", "from_backup": "latest"}`)

@@ -129,6 +129,9 @@ func TestFilesFillMostOfTheDisk_Long(t *testing.T) {
 	says(t, cli(t, n, "drill", "photos"), 0, "was not started")
 	says(t, cli(t, n, "snapshots"), 0, "remote far")
 	says(t, cli(t, n, "backup", "remote", "remove", "far", "--yes"), 1, "default/photos@1", "--drop-snapshots")
+	elsewhere := "file://" + t.TempDir()
+	says(t, cli(t, n, "backup", "remote", "set", "far", "--url", elsewhere, "--dry-run"), 0, "last copies", "default/photos@1, taken")
+	says(t, cli(t, n, "backup", "remote", "set", "far", "--url", elsewhere), 1, "default/photos@1", "--drop-snapshots")
 	var disks []api.NodeDisk
 	succeeded(t, n.Query(t.Context(), &disks, "df"))
 	if d := disks[0]; d.Store > photoBytes || d.Services[0].Service != "photos" || d.Services[0].Bytes < mostPhotos*photoBytes {

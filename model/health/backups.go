@@ -13,6 +13,9 @@ const leastUploadTime = time.Minute
 
 func (e *examination) checkRemote(r state.Remote) {
 	add := func(code Code, since time.Time, hint, format string, args ...any) {
+		if mayDropLastCopy := hint == pruneDamagedHint(r) && len(e.s.OnlyOnRemote(r.Name)) > 0; mayDropLastCopy {
+			hint += " --dry-run" // most files of a damaged snapshot can still be read
+		}
 		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
 	}
 	if r.Damage.Cause == state.CauseLifecycle {
@@ -77,11 +80,15 @@ func RemoteHint(r state.Remote, cause state.FailureCause) string {
 	case cause == state.CauseFull:
 		return "isonomia backup prune --remote " + r.Name
 	case cause == state.CauseLost && r.Writable():
-		return "isonomia backup prune --damaged --remote " + r.Name
+		return pruneDamagedHint(r)
 	case cause == state.CauseDamaged || cause == state.CauseLost:
 		return "isonomia backup check --read-data --remote " + r.Name
 	}
 	return ""
+}
+
+func pruneDamagedHint(r state.Remote) string {
+	return "isonomia backup prune --damaged --remote " + r.Name
 }
 
 // checkOffsite goes by the age of the data on each remote, whatever the reason for it is.

@@ -65,3 +65,15 @@ func TestLastWritesOfAStoppedServiceAreMissed(t *testing.T) {
 		t.Errorf("they are missed %v after the stop (%v)", limit.Sub(r.At), ok)
 	}
 }
+
+func TestHintGivesUpNoLastCopy(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, modeltest.Service("db", "state {}"))
+	snap := s.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
+	snap.Holders, snap.Remote = nil, "far"
+	s.S.Snapshots = s.S.Snapshots.Set(snap.Key(), snap)
+	s.S.Remotes = s.S.Remotes.Set("far", state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}, Damage: state.RemoteFailure{Cause: state.CauseLost}})
+	if got := fmt.Sprint(Problems(s.S, s.seen)); !strings.Contains(got, "prune --damaged --remote far --dry-run") {
+		t.Error(got)
+	}
+}

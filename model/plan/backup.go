@@ -20,6 +20,11 @@ func BackedUp(s *state.State, remote string) []string {
 	for component := range s.Custody.Refs("") {
 		components[component] = true
 	}
+	for component := range OffsiteCopies(s, remote) {
+		if s.PolicyOf(component).Managed { // its node may be gone with all other records
+			components[component] = true
+		}
+	}
 	return slices.DeleteFunc(state.SortedKeys(components), func(component string) bool { return !goesTo(s, remote, component) })
 }
 
@@ -61,6 +66,9 @@ func CopyOf(snaps []state.Snapshot) (c state.OffsiteCopy) {
 func UsableCopy(s *state.State, remote, component string) (usable state.OffsiteCopy, bad uint64) {
 	component = BackedUpIn(s, component)
 	have, r := s.Offsite.At(state.OffsiteKey(remote, component)), s.Remotes.At(remote)
+	if have.ID == OwedCopy {
+		return usable, 0
+	}
 	newest, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.ID == have.ID && x.Generation == have.Generation })
 	if !newest.Bad() {
 		return have, 0

@@ -51,6 +51,12 @@ type RemoteRequest struct {
 	// RecoveryKey opens the keys of a remote that has backups already. It is not stored.
 	RecoveryKey   string `json:"recovery_key,omitempty"`
 	AllowUnsigned bool   `json:"allow_unsigned,omitempty"`
+	// DropSnapshots gives up the snapshots that only the remote has, if its place lacks them.
+	DropSnapshots bool `json:"drop_snapshots,omitempty"`
+	// DisplaceWriter takes the remote although another cluster has written there since this one was recovered.
+	DisplaceWriter bool `json:"displace_writer,omitempty"`
+	// Plan allows what it names, in place of those two. A change that would do more is refused as stale.
+	Plan *RemotePlan `json:"plan,omitempty"`
 }
 
 // RemoteChanged is the answer to a RemoteRequest.

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -99,6 +97,14 @@ func (n *Server) changeRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged
 	}))
 }
 
+func (n *Server) planRemote(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
+	return rpc.OnLeader(ctx, callPlanRemote, n.nodes, req, n.backups.Plan)
+}
+
+func (n *Server) pruneAsPlanned(ctx context.Context, req api.PruneRequest) (api.BackupOutcome, error) {
+	return rpc.OnLeader(ctx, callPruneAsPlanned, n.nodes, req, n.backups.Prune)
+}
+
 func (n *Server) deleteRemote(r *http.Request) (any, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
@@ -108,15 +114,12 @@ func (n *Server) deleteRemote(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var only []string
-	for _, snap := range s.OnlyOnRemote(remote.Name) {
-		only = append(only, fmt.Sprintf("%s/%s@%d", snap.System, snap.Service, snap.Generation))
+	query := r.URL.Query()
+	removal, err := backup.Removal(s, remote.Name, query.Get("drop_snapshots") != "", query.Get("seal"))
+	if err != nil {
+		return nil, err
 	}
-	if len(only) > 0 && r.URL.Query().Get("drop_snapshots") == "" {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("only remote %s has these snapshots: %.1000s", remote.Name, strings.Join(only, ", ")),
-			Hint: "Keep it until they expire: isonomia backup remote set " + remote.Name + " --read-only. Or give them up with --drop-snapshots."}
-	}
-	if err := n.Propose(r.Context(), state.RemoveRemote{Name: remote.Name, DropSnapshots: len(only) > 0}); err != nil {
+	if err := n.Propose(r.Context(), removal); err != nil {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("remote %s is removed; its backups stay in %s", remote.Name, remote.URL)})

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -88,7 +87,7 @@ func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (n
 		switch {
 		case req.Name != "" && name != req.Name:
 		case task.Writes() && !r.Writable():
-			err = &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To take it over: " + health.TakeOverHint(name)}
+			err = backup.ReadOnlyError(r)
 		default:
 			names = append(names, name)
 		}

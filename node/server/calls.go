@@ -80,6 +80,8 @@ var (
 	callDrill               = rpc.Call[api.DrillRequest, rpc.Stream]{Pattern: "POST /v1/drills", From: rpc.AsRoute}
 	callAddRemote           = rpc.Call[api.RemoteRequest, api.RemoteChanged]{Pattern: "POST /v1/backup/remotes", From: rpc.AsRoute}
 	callSetRemote           = rpc.Call[api.RemoteRequest, api.RemoteChanged]{Pattern: "POST /v1/backup/remotes/set", From: rpc.AsRoute}
+	callPlanRemote          = rpc.Call[api.RemotePlanRequest, api.RemotePlan]{Pattern: "POST /v1/backup/plan", From: rpc.AsRoute}
+	callPruneAsPlanned      = rpc.Call[api.PruneRequest, api.BackupOutcome]{Pattern: "POST /v1/backup/prune-planned", From: rpc.AsRoute}
 	callBackups             = rpc.Call[rpc.None, []api.Backup]{Pattern: "GET /v1/backups", From: rpc.AsRoute, Idempotent: true}
 	callBackupProgress      = rpc.Call[rpc.None, []api.BackupProgress]{Pattern: "GET /v1/backup/progress", From: rpc.AsRoute, Idempotent: true}
 )

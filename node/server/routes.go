@@ -399,7 +399,8 @@ func (n *Server) backupRoutes() []route.Route {
 	}, {
 		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteRemote),
 		ID: "removeRemote", Summary: "Remove a remote",
-		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Give up the snapshots that only it has.")},
+		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Give up the snapshots that only it has."),
+			route.Query[string]("seal", "That of a plan: give up no other snapshots.")},
 		Answer: route.JSON[api.Remote](),
 	}, {
 		Pattern: "POST /v1/backup/run", Right: access.Operate, Handler: n.postBackupTask(state.TaskBackup),
@@ -410,6 +411,14 @@ func (n *Server) backupRoutes() []route.Route {
 		Pattern: "POST /v1/backup/prune", Right: access.Operate, Handler: n.postBackupTask(state.TaskPrune),
 		ID: "pruneBackups", Summary: "Delete expired backups",
 		Body: route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
+	}, {
+		Pattern: "POST /v1/backup/plan", Right: access.Operate, Handler: handle(asked(n.planRemote)),
+		ID: "planRemote", Summary: "Show what changing, removing or pruning a remote would give up",
+		Body: route.JSON[api.RemotePlanRequest](), Answer: route.JSON[api.RemotePlan](),
+	}, {
+		Pattern: "POST /v1/backup/prune-planned", Right: access.Operate, Handler: handle(asked(n.pruneAsPlanned)),
+		ID: "pruneAsPlanned", Summary: "Delete what a plan names",
+		Body: route.JSON[api.PruneRequest]("name"), Answer: route.JSON[api.BackupOutcome](),
 	}, {
 		Pattern: "POST /v1/backup/check", Right: access.Operate, Handler: n.postBackupTask(state.TaskCheck),
 		ID: "checkBackups", Summary: "Check the backups on remotes",

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -41,6 +42,9 @@ func Timeline(s *state.State, wanted func(system, service string) bool) []api.Ti
 		all = append(all, backupEntries(remote)...)
 		prefix := state.OffsiteKey(name, "")
 		for key, have := range s.Offsite.Prefix(prefix) {
+			if have.ID == plan.OwedCopy {
+				continue
+			}
 			component := strings.TrimPrefix(key, prefix)
 			snap, _ := s.SnapshotByID(component, have.ID)
 			add(component, api.TimelineEntry{At: have.Uploaded, Kind: api.TimelineOffsite, Result: okUnless(snap.Bad()), Generation: have.Generation, Remote: name,

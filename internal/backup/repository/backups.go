@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -69,6 +70,13 @@ func (b Backup) document() backupDocument {
 	return doc
 }
 
+func (doc backupDocument) items() (all []Item) {
+	for _, item := range doc.Items {
+		all = append(all, Item(item))
+	}
+	return all
+}
+
 type scopedRoot struct {
 	scope Scope
 	root  snapshotstore.ID
@@ -92,6 +100,15 @@ func (r *Repository) Backups(ctx context.Context) ([]BackupRef, error) {
 	return l.backups, nil
 }
 
+// LastSequence returns that of the newest backup on a remote, or 0. It needs no key.
+func LastSequence(ctx context.Context, rem remote.Store) (uint32, error) {
+	l, err := list(ctx, rem, backupsDir)
+	if err != nil || len(l.backups) == 0 {
+		return 0, err
+	}
+	return l.backups[0].Sequence, nil
+}
+
 // Backup reads a record.
 func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) {
 	if _, ok := parseBackupName(ref.name()); !ok {
@@ -104,11 +121,7 @@ func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) 
 	if doc.Sequence != ref.Sequence || doc.Time != ref.Time.Unix() {
 		return Backup{}, fmt.Errorf("%s: %w: it was written under another name", ref.name(), ErrDamaged)
 	}
-	b := Backup{BackupRef: ref, Writer: doc.Writer}
-	for _, item := range doc.Items {
-		b.Items = append(b.Items, Item(item))
-	}
-	return b, nil
+	return Backup{BackupRef: ref, Writer: doc.Writer, Items: doc.items()}, nil
 }
 
 // Newest returns the newest backup whose record is readable. The caller should show why newer ones were skipped.

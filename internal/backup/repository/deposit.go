@@ -18,11 +18,12 @@ const (
 	listingPage       = 1000 // objects that S3 lists with one request
 )
 
-// Deposit is a group of trees that the remote holds without a record. Only the writer knows of it.
+// Deposit is a group of trees that the remote holds outside of any backup.
 type Deposit struct {
 	Name  string
 	Scope Scope
 	Roots []snapshotstore.ID
+	Meta  []byte // the caller's, for the inventory
 }
 
 // Deposit ends an Upload without a record. Its trees last for the grace time, and then as long as Options.Deposits returns them.
@@ -107,4 +108,39 @@ func splitBroken(broken set[BackupRef]) (backups []BackupRef, deposits []string)
 		}
 	}
 	return backups, deposits
+}
+
+// Presence says how much a remote has of some trees.
+type Presence int
+
+// Values of Presence.
+const (
+	Absent Presence = iota // it does not even know of the first root
+	Partial
+	Whole
+)
+
+// Find returns the presence of each group of trees, by its name. It reads their nodes, and takes listed packs of chunks for sound.
+func (r *Repository) Find(ctx context.Context, groups []Deposit) (map[string]Presence, error) {
+	found := map[string]Presence{}
+	if len(groups) == 0 {
+		return found, nil
+	}
+	v, err := r.refresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	broken, err := r.checkBackups(ctx, v, nil, groups, map[string]error{})
+	if err != nil {
+		return nil, err
+	}
+	_, names := splitBroken(broken)
+	for _, g := range groups {
+		if !slices.Contains(names, g.Name) {
+			found[g.Name] = Whole
+		} else if len(v.copies(g.Scope, key{nodeKind, g.Roots[0]})) > 0 {
+			found[g.Name] = Partial
+		}
+	}
+	return found, nil
 }

@@ -31,10 +31,11 @@ const (
 type envelopeKind byte
 
 const (
-	packEnvelope    envelopeKind = 'P'
-	indexEnvelope   envelopeKind = 'I'
-	backupEnvelope  envelopeKind = 'B'
-	receiptEnvelope envelopeKind = 'L'
+	packEnvelope      envelopeKind = 'P'
+	indexEnvelope     envelopeKind = 'I'
+	backupEnvelope    envelopeKind = 'B'
+	receiptEnvelope   envelopeKind = 'L'
+	inventoryEnvelope envelopeKind = 'D'
 )
 
 // keySet is a KeyRing, ready for use.

@@ -20,13 +20,14 @@ import (
 const (
 	formatVersion = 1
 
-	backupsDir = "backups/"
-	indexDir   = "index/"
-	keysDir    = "keys/"
-	locksDir   = "locks/"
-	marksDir   = "marks/"
-	packsDir   = "packs/"
-	versionDir = "version/"
+	backupsDir  = "backups/"
+	depositsDir = "deposits/"
+	indexDir    = "index/"
+	keysDir     = "keys/"
+	locksDir    = "locks/"
+	marksDir    = "marks/"
+	packsDir    = "packs/"
+	versionDir  = "version/"
 
 	timeLayout = "20060102T150405Z"
 	idDigits   = 16 // of a backup's ID
@@ -86,16 +87,17 @@ func (x indexRef) name() string { return fmt.Sprintf("%s%010d-%s", indexDir, x.g
 
 // listing is what the names on a remote tell.
 type listing struct {
-	versions map[string][]uint32 // by repository
-	keys     []string
-	receipts []string
-	backups  []BackupRef // newest first
-	indexes  []indexRef  // newest first
-	packs    map[digest]int64
-	marks    map[digest][]mark
-	written  map[string]time.Time // of backups and indexes
-	objects  int
-	bytes    int64
+	versions    map[string][]uint32 // by repository
+	keys        []string
+	receipts    []string
+	backups     []BackupRef // newest first
+	indexes     []indexRef  // newest first
+	inventories []inventoryRef
+	packs       map[digest]int64
+	marks       map[digest][]mark
+	written     map[string]time.Time // of backups, indexes and inventories
+	objects     int
+	bytes       int64
 }
 
 func list(ctx context.Context, rem remote.Store, prefix string) (*listing, error) {
@@ -142,6 +144,11 @@ func (l *listing) add(o remote.Object) {
 	case indexDir:
 		if x := (indexRef{uint32(number), second}); x.name() == o.Name {
 			l.indexes, l.written[o.Name] = append(l.indexes, x), o.Modified
+		}
+	case depositsDir:
+		if x := (inventoryRef{second, uint32(number), parseDigest(fields[2])}); x.name() == o.Name {
+			l.inventories = append(l.inventories, x)
+			l.written[o.Name] = o.Modified
 		}
 	case keysDir:
 		if base == first.String()+"-"+second.String() {

@@ -80,6 +80,9 @@ func (v *view) inUse(drop []BackupRef) []string {
 	for _, ref := range without(v.listed.backups, drop) {
 		names = append(names, ref.name())
 	}
+	for _, ref := range v.listed.currentInventories() {
+		names = append(names, ref.name())
+	}
 	for _, x := range v.indexes {
 		names = append(names, x.name())
 	}

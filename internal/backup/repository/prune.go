@@ -49,7 +49,7 @@ func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (Pr
 		}
 	}
 	// Deleting comes before writing, because the remote may be full.
-	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.markUnused, p.repackAll, p.compactIndexes} {
+	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.deleteOldInventories, p.markUnused, p.repackAll, p.compactIndexes, r.RecordDeposits} {
 		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // tidying can wait
 			p.result.Stored = p.view.listed.bytes - p.result.Freed
 			break
@@ -154,6 +154,9 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 		}
 	}
 	all.addDeposits(p.deposits, p.now)
+	if err := p.spareForeign(ctx, all); err != nil {
+		return err
+	}
 	for scope := range p.view.catalogs {
 		if all[scope] == nil {
 			all[scope] = nil // nothing of it is kept

@@ -20,6 +20,8 @@ type prunePlan struct {
 	newest time.Time
 	// unmarked removes unused packs without marking them first.
 	unmarked bool
+	// foreignUntil is when a former writer last recorded deposits in each scope.
+	foreignUntil map[Scope]time.Time
 
 	remove map[digest]set[*pack] // with the packs that have its live objects now
 	mark   []*pack
@@ -93,6 +95,7 @@ func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *usage) {
 			plan.remove[p.digest] = use.replacements
 		case !use.essential:
 			plan.mark = append(plan.mark, p)
+		case !p.created.After(plan.foreignUntil[scope]): // a new pack would have a key that the former writer lacks
 		case 2*use.bytes < p.offset(len(p.entries)):
 			move.objects, move.packs = append(move.objects, use.objects...), append(move.packs, p)
 		case p.size < smallPack:

@@ -53,6 +53,8 @@ type Options struct {
 	Now func() time.Time
 	// Deposits returns the trees that the remote holds outside of any backup. Prune keeps them, and Check looks at them. Optional.
 	Deposits func(context.Context) ([]Deposit, error)
+	// Depositor tells this writer's deposits from those of former writers.
+	Depositor string
 	// Forget is for a remote that answers listings from memory. After it, the next listing must be a new one. Optional.
 	Forget func()
 }
@@ -65,6 +67,7 @@ type Repository struct {
 	opts   Options
 
 	refreshing *semaphore.Weighted // held while view is replaced
+	recording  *semaphore.Weighted // held while the inventory is replaced
 	view       atomic.Pointer[view]
 	suspects   sync.Map                               // digests of packs that failed a read, and have no mark yet
 	readBack   sync.Map                               // when a deposit has verified each pack, by its digest
@@ -84,7 +87,7 @@ func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*R
 	if opts.Forget == nil {
 		opts.Forget = func() {}
 	}
-	r := &Repository{remote: rem, ring: ring, keys: keys, opts: opts, refreshing: semaphore.NewWeighted(1)}
+	r := &Repository{remote: rem, ring: ring, keys: keys, opts: opts, refreshing: semaphore.NewWeighted(1), recording: semaphore.NewWeighted(1)}
 	r.committed.Store(&map[scopedRoot]closure{})
 	if _, err := r.claimed(ctx); err != nil {
 		return nil, err

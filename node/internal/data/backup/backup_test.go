@@ -135,7 +135,7 @@ func TestFormerLeaderCommitsAndDeletesNothing(t *testing.T) {
 		former := &worker{Manager: s.Manager, remote: s.far(), cluster: s.State().Cluster, claim: s.far().Claim - 1}
 		former.remote.Keep = time.Second
 		for _, task := range []state.RemoteTask{state.TaskBackup, state.TaskPrune} {
-			_, err := former.perform(t.Context(), s.State(), task)
+			_, err := former.perform(t.Context(), s.State(), task, api.PruneRequest{})
 			if list, _ := s.List(t.Context(), "far"); !errors.Is(err, errClaimEnded) || len(list) != 2 {
 				t.Errorf("%s: %v; %d backups", task, err, len(list))
 			}

@@ -22,6 +22,9 @@ type credentials struct {
 	Ring  repository.KeyRing `json:"ring"`
 	// Inherited are the managers' keys of the other clusters that have written the remote.
 	Inherited [][]byte `json:"inherited,omitempty"`
+	// Recovered says that the cluster got the remote by a recovery. Seen is the sequence of its newest backup then; 0 = unknown.
+	Recovered bool   `json:"recovered,omitempty"`
+	Seen      uint32 `json:"seen,omitempty"`
 }
 
 func credentialsPurpose(name string) string { return "isonomia remote " + name }

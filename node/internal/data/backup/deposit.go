@@ -2,9 +2,11 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
@@ -87,6 +89,9 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 			m.streamed.Store(&q.Snapshot, time.Now())
 		}
 		w.uploading.RUnlock()
+		if err == nil && needsInventory(s, q) {
+			err = r.repo.RecordDeposits(thrifty(ctx, r))
+		}
 		if err != nil || q.Purpose != forEviction {
 			return err
 		}
@@ -149,13 +154,32 @@ func (w *worker) deposit(ctx context.Context, r *Reader, s *state.State, node st
 	return u.Progress().Uploaded, w.fence(ctx, r)
 }
 
+// needsInventory reports whether the remote must list a deposit at once. A chain has one each minute, and backups keep its end.
+func needsInventory(s *state.State, q DepositRequest) bool {
+	newest, _ := s.NewestSnapshot(q.Snapshot.CustodyKey(), nil)
+	return q.Purpose == forEviction || q.Purpose == forSnapshot && !newest.IsChain()
+}
+
 func depositOf(snap state.Snapshot) (repository.Deposit, error) {
 	roots, err := parseRoots(snap.ID, snap.Facts)
-	return repository.Deposit{Name: snap.Key(), Scope: ScopeOf(snap.CustodyKey()), Roots: roots}, err
+	if err != nil {
+		return repository.Deposit{}, err
+	}
+	meta, err := json.Marshal(showSnapshot(snap))
+	return repository.Deposit{Name: snap.Key(), Scope: ScopeOf(snap.CustodyKey()), Roots: roots, Meta: meta}, err
+}
+
+func depositsOf(snaps []state.Snapshot) (all []repository.Deposit) {
+	for _, snap := range snaps {
+		if d, err := depositOf(snap); err == nil { // what is no id names nothing
+			all = append(all, d)
+		}
+	}
+	return all
 }
 
 // deposits returns what the remote must keep beside its backups.
-func (w *worker) deposits(ctx context.Context) (all []repository.Deposit, _ error) {
+func (w *worker) deposits(ctx context.Context) ([]repository.Deposit, error) {
 	w.sweepStreamed(w.cfg.Replica.State())
 	var snaps []state.Snapshot
 	for key := range w.streamed.Range { // before State is read, so that one which is swept meanwhile is in that
@@ -168,12 +192,8 @@ func (w *worker) deposits(ctx context.Context) (all []repository.Deposit, _ erro
 		return nil, err
 	}
 	snaps = append(snaps, s.OnRemote(w.remote.Name)...)
-	for _, snap := range snaps {
-		if d, err := depositOf(snap); err == nil { // what is no id names nothing
-			all = append(all, d)
-		}
-	}
-	return all, nil
+	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return strings.Compare(a.Key()+a.ID, b.Key()+b.ID) })
+	return depositsOf(snaps), nil
 }
 
 // sweepStreamed forgets the deposits that have arrived in State, or never will.
@@ -186,13 +206,17 @@ func (m *Manager) sweepStreamed(s *state.State) {
 	}
 }
 
-// writeOff gives up the snapshots with these keys, which are damaged on the remote.
-func (w *worker) writeOff(ctx context.Context, keys []string) error {
-	for some := range slices.Chunk(keys, copiesPerEntry) {
-		if _, err := w.propose(ctx, state.WriteOffSnapshots{Remote: w.remote.Name, Keys: some}); err != nil {
-			return err
+// writeOff ends a remote's part in snapshots that it does not have in full.
+func (m *Manager) writeOff(ctx context.Context, name string, snaps []state.Snapshot) (index uint64, err error) {
+	for part := range slices.Chunk(snaps, copiesPerEntry) {
+		cmd := state.WriteOffSnapshots{Remote: name}
+		for _, snap := range part {
+			cmd.Keys = append(cmd.Keys, snap.Key())
 		}
-		w.emit(api.EventBackup, "it no longer counts as the holder of %s", count(len(some), "damaged snapshot"))
+		if index, err = m.propose(ctx, cmd); err != nil {
+			return 0, err
+		}
+		m.cfg.Emit(api.Event{Kind: api.EventBackup, Message: fmt.Sprintf("remote %s: it no longer counts as the holder of %s", name, count(len(part), "damaged snapshot"))})
 	}
-	return nil
+	return index, nil
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -103,12 +104,13 @@ type lostError string
 func (e lostError) Error() string { return string(e) }
 func (e lostError) Unwrap() error { return snapshotstore.ErrMissing }
 
-// Sources returns the nodes that hold a snapshot, and last its remote.
+// Sources returns the nodes that hold a snapshot, and last its remote, or else one that has it in a backup.
 func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
 	if len(snap.Holders) > 0 {
 		all = d.Manager.cfg.Sources(snap.Holders)
 	}
-	return append(all, heldBy(d.Holding(snap), snap.CustodyKey(), d.borrow))
+	name := cmp.Or(d.Holding(snap), plan.BackedUpOn(d.Manager.cfg.Replica.State(), snap))
+	return append(all, heldBy(name, snap.CustodyKey(), d.borrow))
 }
 
 func (d Depot) borrow(ctx context.Context, w io.Writer, q ObjectsRequest) error {

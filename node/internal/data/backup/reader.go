@@ -77,6 +77,10 @@ func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key tru
 	if err != nil {
 		return nil, err
 	}
+	seen, err := repository.LastSequence(ctx, store)
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
 	if !asOf.IsZero() {
 		store = repository.AsOf(store, asOf)
 	}
@@ -88,7 +92,7 @@ func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key tru
 	for _, secret := range found.Secrets {
 		r.ManagersKeys = joinKeys(r.ManagersKeys, slices.Collect(slices.Chunk(secret, managersKeySize)))
 	}
-	r.creds = credentials{Login: login, Ring: found.Ring, Inherited: r.ManagersKeys}
+	r.creds = credentials{Login: login, Ring: found.Ring, Inherited: r.ManagersKeys, Seen: seen}
 	if r.repo, err = repository.Open(ctx, store, found.Ring, repository.Options{ReadOnly: true}); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
@@ -175,9 +179,11 @@ func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Ti
 		if err != nil {
 			continue // the original could not use it either
 		}
+		creds.Seen = 0 // of an earlier recovery
 		if creds.Ring.Repository == r.creds.Ring.Repository {
 			cfg.URL, creds = r.url.String(), r.creds
 		}
+		creds.Recovered = true
 		creds.Inherited = joinKeys(creds.Inherited, r.ManagersKeys)
 		if cfg.Secret, err = creds.seal(name, managers); err != nil {
 			return nil, err

@@ -72,24 +72,32 @@ func adoptHint(name string) string {
 
 // Set changes a remote. It contacts the remote only for what could fail there.
 func (m *Manager) Set(ctx context.Context, req api.RemoteRequest) (out api.RemoteChanged, err error) {
-	c := &change{s: m.cfg.Replica.State(), req: req}
-	if c.Remote, err = Named(c.s, req.Name); err != nil {
-		return out, err
-	}
-	managers, err := m.cfg.Keys.ManagersKeys(c.s.Cluster)
+	c, err := m.changeOf(req)
 	if err != nil {
 		return out, err
-	}
-	if c.creds, err = openCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
-		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %s: %v", c.Name, err),
-			Hint: "Give both again with --login and --recovery-key-file FILE, or remove the remote and add another place."}
 	}
 	return m.store(ctx, c)
 }
 
+func (m *Manager) changeOf(req api.RemoteRequest) (c *change, err error) {
+	c = &change{s: m.cfg.Replica.State(), req: req}
+	if c.Remote, err = Named(c.s, req.Name); err != nil {
+		return nil, err
+	}
+	managers, err := m.cfg.Keys.ManagersKeys(c.s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if c.creds, err = openCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %s: %v", c.Name, err),
+			Hint: "Give both again with --login and --recovery-key-file FILE, or remove the remote and add another place."}
+	}
+	return c, nil
+}
+
 func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, err error) {
-	if err := cmp.Or(c.readPlace(), c.readLogin(), c.readSettings()); err != nil {
-		return out, &api.Error{Code: api.CodeUsage, Message: err.Error()}
+	if err := c.read(); err != nil {
+		return out, err
 	}
 	_, err = m.keyring().Ready() // before anything is written to the remote
 	if err == nil && c.takesOver() {
@@ -98,13 +106,14 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 	if err != nil {
 		return out, err
 	}
-	if err := c.contact(ctx); err != nil {
-		return out, c.explain(err)
+	found, err := m.try(ctx, c)
+	if err != nil {
+		return out, err
 	}
 	if c.Secret, err = c.creds.seal(c.Name, m.keyring()); err != nil {
 		return out, err
 	}
-	if out.Index, err = m.propose(ctx, state.SetRemote{Config: c.RemoteConfig, Revision: c.Revision}); err != nil {
+	if out.Index, err = m.commit(ctx, c, found); err != nil {
 		return out, err
 	}
 	if c.Writable() && c.url.Scheme == remote.Directory && (c.takesOver() || c.req.URL != "") {
@@ -112,6 +121,9 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 			c.warnings = append(c.warnings, fmt.Sprintf("the managers do not share the directory %s: what the leader writes there is not seen on %s. "+
 				"Backups fail while one of these leads. Mount the same directory on all, or use sftp:// or s3://", c.url.Path, some(others, shownNames, ", ")))
 		}
+	}
+	if len(found.LeftBehind) > 0 {
+		c.warnings = append(c.warnings, fmt.Sprintf("%s lacks the backups of %s", c.URL, withAges(found.LeftBehind)))
 	}
 	if c.takesOver() {
 		c.warnings = append(c.warnings, consequences(c.s)...)
@@ -121,6 +133,13 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 }
 
 func (c *change) takesOver() bool { return c.req.ReadOnly != nil && !*c.req.ReadOnly }
+
+func (c *change) read() error {
+	if err := cmp.Or(c.readPlace(), c.readLogin(), c.readSettings()); err != nil {
+		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
+	}
+	return nil
+}
 
 func (c *change) readPlace() (err error) {
 	if c.url, err = remote.ParseURL(cmp.Or(c.req.URL, c.URL)); err != nil {
@@ -179,22 +198,43 @@ func (c *change) readSettings() error {
 	return nil
 }
 
-// contact tries the new settings on the remote.
-func (c *change) contact(ctx context.Context) error {
-	if c.req.URL == "" && c.req.Login == nil && c.req.Lock == nil && c.req.RecoveryKey == "" && !c.takesOver() {
+// try tests the new settings on the remote. Only a change that is permitted leaves a marker there.
+func (m *Manager) try(ctx context.Context, c *change) (found survey, err error) {
+	if err := c.unlock(ctx); err != nil {
+		return found, c.explain(err)
+	}
+	if err := c.probe(ctx); err != nil {
+		return found, c.explain(err)
+	}
+	if found, err = c.survey(ctx, m.cfg.Replica.State()); err != nil {
+		return found, c.explain(err)
+	}
+	if err := c.permit(ctx, found); err != nil {
+		return found, err
+	}
+	if err := c.settleOwner(ctx); err != nil {
+		return found, c.explain(err)
+	}
+	return found, nil
+}
+
+func (c *change) needsContact() bool {
+	return c.req.URL != "" || c.req.Login != nil || c.req.Lock != nil || c.req.RecoveryKey != "" || c.takesOver()
+}
+
+func (c *change) probe(ctx context.Context) error {
+	if !c.needsContact() || !c.Writable() {
 		return nil
 	}
-	if c.req.RecoveryKey != "" {
-		if err := c.unlock(ctx); err != nil {
-			return err
-		}
-	}
-	if c.Writable() {
-		report, err := remote.Probe(ctx, c.url, c.creds.Login, remote.Options{Lock: c.Lock})
-		if err != nil {
-			return err
-		}
-		c.warnings = append(c.warnings, report.Warnings...)
+	report, err := remote.Probe(ctx, c.url, c.creds.Login, remote.Options{Lock: c.Lock})
+	c.warnings = append(c.warnings, report.Warnings...)
+	return err
+}
+
+// settleOwner makes sure that the place is this remote's, and chooses the name under which the cluster writes there.
+func (c *change) settleOwner(ctx context.Context) error {
+	if !c.needsContact() {
+		return nil
 	}
 	store, err := remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: !c.Writable(), RetryFor: retryFor})
 	if err != nil {
@@ -217,6 +257,9 @@ func (c *change) contact(ctx context.Context) error {
 }
 
 func (c *change) unlock(ctx context.Context) error {
+	if c.req.RecoveryKey == "" {
+		return nil
+	}
 	key, err := trust.ParseRecoveryKey(c.req.RecoveryKey)
 	if err != nil {
 		return err

@@ -68,18 +68,24 @@ func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Ba
 	return all, r.eachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
 }
 
-// retention returns all backups, and why those stay that do.
-func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.BackupRef) ([]repository.BackupRef, map[string]plan.KeepReason, error) {
+// retained are all backups of a remote, and why those stay that do.
+type retained struct {
+	refs []repository.BackupRef
+	all  []plan.StoredBackup
+	kept map[string]plan.KeepReason
+}
+
+func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.BackupRef) (retained, error) {
 	w.listing.Lock()
 	defer w.listing.Unlock()
 	refs, err := r.Backups(ctx)
 	if err != nil {
-		return nil, nil, err
+		return retained{}, err
 	}
 	unread := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool { return w.contents[ref.ID].ID != "" })
 	read := make([]plan.StoredBackup, len(unread))
 	if err := r.eachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = stored(b, damage) }); err != nil {
-		return nil, nil, err
+		return retained{}, err
 	}
 	all, contents := make([]plan.StoredBackup, len(refs)), map[string]plan.StoredBackup{}
 	for i, ref := range refs {
@@ -92,7 +98,7 @@ func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.B
 		}
 	}
 	w.contents = contents
-	return refs, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all), nil
+	return retained{refs, all, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
 }
 
 func has(refs []repository.BackupRef, ref repository.BackupRef) bool {
@@ -103,9 +109,9 @@ func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
 	if w.remote.Lock == 0 {
 		return nil
 	}
-	refs, kept, err := w.retention(ctx, r, w.brokenBackups())
+	backups, err := w.retention(ctx, r, w.brokenBackups())
 	if err == nil {
-		_, err = r.repo.ExtendLocks(ctx, expired(refs, kept))
+		_, err = r.repo.ExtendLocks(ctx, backups.expired())
 	}
 	if err != nil {
 		return fmt.Errorf("extend the locks: %w", err)
@@ -113,67 +119,14 @@ func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
 	return nil
 }
 
-// prune drops the expired backups, and with damaged also the broken ones that have nothing for the last time.
-func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, error) {
-	found, err := w.checkKept(ctx, r, repository.CheckOptions{})
-	if err != nil {
-		return outcome{}, err
-	}
-	refs, kept, err := w.retention(ctx, r, found.Broken)
-	if err != nil {
-		return outcome{}, err
-	}
-	drop := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool {
-		unwanted := damaged && has(found.Broken, ref)
-		return kept[ref.ID].Irreplaceable() || kept[ref.ID] != "" && !unwanted
-	})
-	if damaged {
-		if err := w.writeOff(ctx, found.BrokenDeposits); err != nil {
-			return outcome{}, err
-		}
-	}
-	pruned, err := w.dropBackups(ctx, r, drop)
-	if err != nil {
-		return outcome{}, err
-	}
-	out := outcome{summary: fmt.Sprintf("%s dropped, %d kept; %s freed, %s stored", count(pruned.Dropped, "backup"), len(refs)-pruned.Dropped, units.Bytes(pruned.Freed), units.Bytes(pruned.Stored))}
-	if locked := len(drop) - pruned.Dropped; locked > 0 {
-		out.summary += fmt.Sprintf("; %s still locked", count(locked, "expired backup"))
-	}
-	if pruned.Marked > 0 {
-		out.summary += fmt.Sprintf("; %s to be deleted in a day", count(pruned.Marked, "unused pack"))
-	}
-	switch now := w.cfg.Replica.State().Remotes.At(w.remote.Name); {
-	case damaged && now.Tasks[state.TaskPrune].Failure.Cause != "":
-		out.next = state.TaskPrune
-	case len(found.Problems)+len(found.Broken)+len(pruned.Broken) > 0 || now.Damage.Cause != "":
-		out.next = state.TaskCheck
-	}
-	return out, nil
-}
-
-// dropBackups prunes. On a full remote it does not wait a day for the space.
-func (w *worker) dropBackups(ctx context.Context, r *Reader, drop []repository.BackupRef) (pruned repository.PruneResult, err error) {
-	if w.cfg.Replica.State().Remotes.At(w.remote.Name).Tasks[state.TaskBackup].Failure.Cause != state.CauseFull {
-		if pruned, err = r.repo.Prune(ctx, drop); !errors.Is(err, remote.ErrFull) {
-			return pruned, err
-		}
-	}
-	w.uploading.Lock()
-	defer w.uploading.Unlock()
-	rest, err := r.repo.PruneFull(ctx, drop)
-	rest.Dropped, rest.Freed = rest.Dropped+pruned.Dropped, rest.Freed+pruned.Freed
-	return rest, err
-}
-
 // checkKept passes over the expired backups, of which a lock may preserve thousands. They count once a kept one is broken.
 func (w *worker) checkKept(ctx context.Context, r *Reader, opts repository.CheckOptions) (repository.CheckResult, error) {
 	if w.remote.Writable() && opts.ReadBytes >= 0 {
-		refs, kept, err := w.retention(ctx, r, w.brokenBackups())
+		backups, err := w.retention(ctx, r, w.brokenBackups())
 		if err != nil {
 			return repository.CheckResult{}, err
 		}
-		opts.Skip = expired(refs, kept)
+		opts.Skip = backups.expired()
 	}
 	found, err := r.repo.Check(ctx, opts)
 	if err != nil || len(found.Broken) == 0 || len(opts.Skip) == 0 {
@@ -184,8 +137,8 @@ func (w *worker) checkKept(ctx context.Context, r *Reader, opts repository.Check
 	return found, err
 }
 
-func expired(refs []repository.BackupRef, kept map[string]plan.KeepReason) []repository.BackupRef {
-	return slices.DeleteFunc(refs, func(ref repository.BackupRef) bool { return kept[ref.ID] != "" })
+func (r retained) expired() []repository.BackupRef {
+	return slices.DeleteFunc(slices.Clone(r.refs), func(ref repository.BackupRef) bool { return r.kept[ref.ID] != "" })
 }
 
 // check looks for damage. It fails only if it cannot look.

@@ -49,6 +49,9 @@ func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome
 	}
 	out, err := u.run(ctx)
 	u.to.Close()
+	if isMinor := w.made.saved.State != s; err == nil && !isMinor {
+		err = r.repo.RecordDeposits(ctx)
+	}
 	if err == nil {
 		err = w.extendLocks(ctx, r)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
@@ -39,6 +40,8 @@ type worker struct {
 	uploading sync.RWMutex // shared by uploads; a prune of a full remote excludes them
 	backingUp sync.Mutex   // an eviction waits for it: a backup knows only the packs of when it began
 	made      made         // guarded by backingUp
+
+	upkeep *semaphore.Weighted // held by a prune or a check
 
 	opening  sync.Mutex // guards reader
 	reader   *Reader
@@ -72,6 +75,7 @@ func (w *worker) run(ctx context.Context) (err error) {
 	}
 	g, both := errgroup.WithContext(ctx)
 	w.life = both
+	w.upkeep = semaphore.NewWeighted(1)
 	w.workers.Store(w.remote.Name, w)
 	g.Go(func() error { return w.loop(both, state.TaskBackup) })
 	g.Go(func() error { // these may take hours
@@ -129,7 +133,7 @@ func (w *worker) loop(ctx context.Context, tasks ...state.RemoteTask) error {
 		if pause > 0 {
 			wait.Rest(ctx, now)
 			wait.For(ctx, pause, changed)
-		} else if err := w.attempt(ctx, s, next); err != nil {
+		} else if err := w.attempt(ctx, s, next, api.PruneRequest{Damaged: next == state.TaskPruneDamaged}); err != nil {
 			return err
 		}
 	}
@@ -137,11 +141,17 @@ func (w *worker) loop(ctx context.Context, tasks ...state.RemoteTask) error {
 }
 
 // attempt performs a task and records its outcome. An error ends the worker.
-func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteTask) error {
+func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) error {
+	if task != state.TaskBackup {
+		if err := w.upkeep.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer w.upkeep.Release(1)
+	}
 	if w.superseded(s) {
 		return errClaimEnded // s must not go out under the old key
 	}
-	out, err := w.perform(ctx, s, task)
+	out, err := w.perform(ctx, s, task, prune)
 	if err != nil && !errors.Is(err, errIncomplete) { // a wrong listing may be the cause
 		w.recalled.forget()
 	}
@@ -154,10 +164,14 @@ func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteT
 		err = fmt.Errorf("%w (only if you mean to write there all the same: %s)", err, health.TakeOverHint(w.remote.Name))
 	}
 	now := time.Now().UTC()
-	return w.record(ctx, task, state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: failureOf(err, now)}, out)
+	record := state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: failureOf(err, now)}
+	if prune.Plan != nil { // it answers no request of the log
+		record.Index = w.cfg.Replica.State().Remotes.At(w.remote.Name).Tasks[task].Index
+	}
+	return w.record(ctx, task, record, out)
 }
 
-func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteTask) (outcome, error) {
+func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (outcome, error) {
 	r, err := w.open(ctx)
 	if err == nil && w.remote.Writable() {
 		ctx = thrifty(ctx, r)
@@ -169,7 +183,7 @@ func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteT
 	case task == state.TaskBackup:
 		return w.backUp(ctx, r, s)
 	case task.Writes():
-		return w.prune(ctx, r, task == state.TaskPruneDamaged)
+		return w.prune(ctx, r, prune)
 	}
 	return w.check(ctx, r, task == state.TaskReadData)
 }
@@ -203,6 +217,7 @@ func (w *worker) open(ctx context.Context) (*Reader, error) {
 	}
 	options := repositoryOptions(w.remote.RemoteConfig)
 	options.Deposits, options.Forget, options.Now = w.deposits, w.recalled.forget, w.now
+	options.Depositor = w.cluster.ID
 	w.recalled.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.fence(ctx, r) }}
 	if r.repo, err = repository.Open(ctx, &w.recalled, r.creds.Ring, options); err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -232,17 +247,9 @@ func (w *worker) record(ctx context.Context, task state.RemoteTask, record state
 	defer w.recording.Unlock()
 	name := w.remote.Name
 	before := w.cfg.Replica.State().Remotes.At(name)
-	c := state.RecordTask{Name: name, Claim: w.claim}
-	for components := range slices.Chunk(state.SortedKeys(out.copies), copiesPerEntry) {
-		if c.Copies != nil {
-			if _, err := w.propose(ctx, c); err != nil {
-				return err
-			}
-		}
-		c.Copies = map[string]state.OffsiteCopy{}
-		for _, component := range components {
-			c.Copies[component] = out.copies[component]
-		}
+	c, err := w.recordCopies(ctx, state.RecordTask{Name: name, Claim: w.claim}, out.copies)
+	if err != nil {
+		return err
 	}
 	c.Task, c.Record, c.Backup, c.Damage = task, record, out.backup, before.Damage
 	if out.damage != nil {
@@ -261,6 +268,22 @@ func (w *worker) record(ctx context.Context, task state.RemoteTask, record state
 	w.tellChange(before.Tasks[task].Failure, record.Failure, "the "+string(task)+" failed", "the "+string(task)+" works again")
 	w.tellChange(before.Damage, c.Damage, "it is damaged", "it is whole again")
 	return nil
+}
+
+// recordCopies stores the copies that do not fit into one entry, and returns c with the rest.
+func (m *Manager) recordCopies(ctx context.Context, c state.RecordTask, copies map[string]state.OffsiteCopy) (state.RecordTask, error) {
+	for components := range slices.Chunk(state.SortedKeys(copies), copiesPerEntry) {
+		if c.Copies != nil {
+			if _, err := m.propose(ctx, c); err != nil {
+				return c, err
+			}
+		}
+		c.Copies = map[string]state.OffsiteCopy{}
+		for _, component := range components {
+			c.Copies[component] = copies[component]
+		}
+	}
+	return c, nil
 }
 
 // tellChange emits no event for what goes on as before: there may be a backup every minute.

@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// remoteConsent has the flags of the commands that can give up what a remote holds.
+type remoteConsent struct{ yes, dryRun bool }
+
+func (f *remoteConsent) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be given up")
+}
+
+func (f *remoteConsent) asks(c *console) bool { return !f.yes && c.canAsk && !c.json }
+
+// agree shows a plan, and returns it if the person agrees. It returns nil if nobody is asked, or the cluster has no plans yet.
+func (f *remoteConsent) agree(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest, question string) (*api.RemotePlan, error) {
+	if !f.asks(c) {
+		return nil, nil
+	}
+	p, err := client.PlanRemote(ctx, req)
+	alwaysAsks := req.Remove != ""
+	switch {
+	case lacksRemotePlans(err) && alwaysAsks:
+		return nil, c.confirm(ctx, question)
+	case lacksRemotePlans(err):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case p.IsHarmless() && !alwaysAsks:
+		return &p, nil
+	}
+	fmt.Fprint(c.err, renderRemotePlan(p, c.now()))
+	return &p, c.confirm(ctx, question)
+}
+
+// lacksRemotePlans reports whether a node is of an earlier release. It also holds for an unknown remote, which the command itself refuses.
+func lacksRemotePlans(err error) bool { return err != nil && api.CodeOf(err) == api.CodeNotFound }
+
+func showRemotePlan(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest) error {
+	p, err := client.PlanRemote(ctx, req)
+	switch {
+	case err != nil:
+		return err
+	case c.json:
+		return c.printJSON(p)
+	}
+	sayRemotePlans(c, p)
+	return nil
+}
+
+func sayRemotePlans(c *console, plans ...api.RemotePlan) {
+	for _, p := range plans {
+		if p.IsHarmless() {
+			c.sayf("Remote %s: nothing would be given up.", oneLine(p.Remote))
+		}
+		fmt.Fprint(c.out, renderRemotePlan(p, c.now()))
+	}
+	c.sayf("Nothing was changed. To go ahead, leave out --dry-run.")
+}
+
+func renderRemotePlan(p api.RemotePlan, now time.Time) string {
+	var b strings.Builder
+	section := func(title string, lines []string) {
+		if len(lines) > 0 {
+			fmt.Fprintf(&b, "Remote %s: %s:\n", oneLine(p.Remote), title)
+		}
+		for _, line := range lines {
+			fmt.Fprintf(&b, "  %s\n", oneLine(line))
+		}
+	}
+	section("the last copies of these snapshots are given up", remoteSnapshotLines(p.Snapshots, now))
+	section("these snapshots of other clusters are given up, and may be their last copies", remoteSnapshotLines(p.Foreign, now))
+	section("these backups, and older ones, are not deleted, but the cluster no longer has them", remoteSnapshotLines(p.LeftBehind, now))
+	section("pruning drops "+count(len(p.Backups), "backup"), droppedHistoryLines(p.History, now))
+	if p.Unread != "" {
+		section("backups older than --keep will be dropped, and cannot be listed now", []string{p.Unread})
+	}
+	section("the cluster that wrote there until now can make no more backups to it", displacedWriterLines(p.Writer, now))
+	return b.String()
+}
+
+func remoteSnapshotLines(snaps []api.RemoteSnapshot, now time.Time) (lines []string) {
+	for _, snap := range snaps {
+		line := snap.System + "/" + snap.Service
+		if snap.Generation != 0 { // else it was recorded on its way into the catalogue
+			line += fmt.Sprintf("@%d", snap.Generation)
+		}
+		if !snap.At.IsZero() {
+			line += ", taken " + ago(now, snap.At) + " ago"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func droppedHistoryLines(history []api.DroppedHistory, now time.Time) (lines []string) {
+	for _, h := range history {
+		name := h.System + "/" + h.Service
+		if h.Service == "" {
+			name = "deployments and secrets"
+		}
+		ages := slices.Compact([]string{ago(now, h.Newest), ago(now, h.Oldest)})
+		line := fmt.Sprintf("%s: %s, made %s ago", name, count(h.Backups, "backup"), strings.Join(ages, " to "))
+		if h.Last {
+			line += "; no backup of these data stays there"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func displacedWriterLines(w *api.DisplacedWriter, now time.Time) []string {
+	if w == nil {
+		return nil
+	}
+	last := "it has not finished a backup yet"
+	if w.LastBackup != nil {
+		last = "its last backup was made " + ago(now, *w.LastBackup) + " ago"
+	}
+	if w.SinceRecovery {
+		last += ", after this cluster was recovered: it may still run, and have newer data"
+	}
+	return []string{last, "this cluster's data become the newest backup; in a fire drill, do not go on"}
+}

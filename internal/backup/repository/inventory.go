@@ -1,0 +1,148 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// An inventory lists the deposits of one writer on the remote itself, so that a later writer's Prune spares them.
+
+// inventoryRef names an inventory. Of each depositor, the one with the highest sequence counts.
+type inventoryRef struct {
+	depositor digest
+	sequence  uint32
+	digest    digest
+}
+
+func (x inventoryRef) name() string {
+	return fmt.Sprintf("%s%010d-%s-%s", depositsDir, x.sequence, x.depositor, x.digest)
+}
+
+// Inventory is what the remote holds for a former writer.
+type Inventory struct {
+	Items []Item
+	ref   inventoryRef
+	time  time.Time
+}
+
+func (r *Repository) depositor() digest { return digestOf([]byte(r.opts.Depositor)) }
+
+// currentInventories returns those that count, by their depositors.
+func (l *listing) currentInventories() map[digest]inventoryRef {
+	current := map[digest]inventoryRef{}
+	for _, ref := range l.inventories {
+		if ref.sequence >= current[ref.depositor].sequence {
+			current[ref.depositor] = ref
+		}
+	}
+	return current
+}
+
+func (r *Repository) readInventory(ctx context.Context, ref inventoryRef) (Inventory, error) {
+	var doc backupDocument
+	if err := r.getDocument(ctx, ref.name(), inventoryEnvelope, &doc); err != nil {
+		return Inventory{}, err
+	}
+	if doc.Sequence != ref.sequence || doc.Writer != ref.depositor.String() {
+		return Inventory{}, fmt.Errorf("%s: %w: it was written under another name", ref.name(), ErrDamaged)
+	}
+	return Inventory{Items: doc.items(), ref: ref, time: time.Unix(doc.Time, 0)}, nil
+}
+
+func (r *Repository) replaceInventory(ctx context.Context, old inventoryRef, items []Item) error {
+	next := inventoryRef{depositor: old.depositor, sequence: successor(old.sequence)}
+	content := Backup{BackupRef{Sequence: next.sequence, Time: r.opts.Now()}, next.depositor.String(), items}
+	sealed, err := r.keys.seal(inventoryEnvelope, nil, content.document())
+	if err != nil {
+		return err
+	}
+	next.digest = digestOf(sealed)
+	return r.putVerified(ctx, next.name(), sealed)
+}
+
+// RecordDeposits makes this writer's inventory equal to Options.Deposits.
+func (r *Repository) RecordDeposits(ctx context.Context) error {
+	if err := r.recording.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.recording.Release(1)
+	deposits, err := r.deposits(ctx)
+	if err != nil {
+		return err
+	}
+	var items []Item
+	for _, d := range deposits {
+		items = append(items, Item{Scope: d.Scope, Roots: d.Roots, Meta: d.Meta})
+	}
+	l, err := list(ctx, r.remote, depositsDir)
+	if err != nil {
+		return err
+	}
+	ref, exists := l.currentInventories()[r.depositor()]
+	var recorded Inventory
+	if exists {
+		recorded, err = r.readInventory(ctx, ref)
+	}
+	switch {
+	case err != nil && !isUnreadable(err):
+		return err
+	case err == nil && reflect.DeepEqual(recorded.Items, items):
+		return nil
+	}
+	ref.depositor = r.depositor()
+	return r.replaceInventory(ctx, ref, items)
+}
+
+// ForeignInventories returns the inventories of other writers that are not empty.
+func (r *Repository) ForeignInventories(ctx context.Context) (all []Inventory, _ error) {
+	l, err := list(ctx, r.remote, depositsDir)
+	if err != nil {
+		return nil, err
+	}
+	current := l.currentInventories()
+	delete(current, r.depositor())
+	for _, depositor := range slices.SortedFunc(maps.Keys(current), digest.compare) {
+		switch inv, err := r.readInventory(ctx, current[depositor]); {
+		case errors.Is(err, ErrDamaged):
+			return nil, fmt.Errorf("%w; delete that object from the remote to give up the snapshots of a former writer that it lists", err)
+		case err != nil:
+			return nil, err
+		case len(inv.Items) > 0:
+			all = append(all, inv)
+		}
+	}
+	return all, nil
+}
+
+// GiveUp ends the protection of another writer's deposits. It writes an empty inventory, for the old one may be locked.
+func (r *Repository) GiveUp(ctx context.Context, inv Inventory) error {
+	return r.replaceInventory(ctx, inv.ref, nil)
+}
+
+// spareForeign makes the other writers users of their deposits.
+func (p *pruning) spareForeign(ctx context.Context, all users) error {
+	inventories, err := p.r.ForeignInventories(ctx)
+	p.foreignUntil = map[Scope]time.Time{}
+	for _, inv := range inventories {
+		all.add(&BackupRef{ID: depositMark + inv.ref.name(), Time: inv.time}, inv.Items)
+		for _, item := range inv.Items {
+			if inv.time.After(p.foreignUntil[item.Scope]) {
+				p.foreignUntil[item.Scope] = inv.time
+			}
+		}
+	}
+	return err
+}
+
+func (p *pruning) deleteOldInventories(ctx context.Context) error {
+	l := p.view.listed
+	current := l.currentInventories()
+	old := slices.DeleteFunc(slices.Clone(l.inventories), func(ref inventoryRef) bool { return current[ref.depositor] == ref })
+	_, err := deleteUnlocked(ctx, p.r, old, func(ref inventoryRef) (string, time.Time) { return ref.name(), l.written[ref.name()] })
+	return err
+}
