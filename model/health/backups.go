@@ -13,10 +13,7 @@ const leastUploadTime = time.Minute
 
 func (e *examination) checkRemote(r state.Remote) {
 	add := func(code Code, since time.Time, hint, format string, args ...any) {
-		if mayDropLastCopy := hint == pruneDamagedHint(r) && len(e.s.OnlyOnRemote(r.Name)) > 0; mayDropLastCopy {
-			hint += " --dry-run" // most files of a damaged snapshot can still be read
-		}
-		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
+		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: HarmlessHint(e.s, r, hint), Message: fmt.Sprintf(format, args...)})
 	}
 	if r.Damage.Cause == state.CauseLifecycle {
 		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "remote %s will lose backups: %s", r.Name, r.Damage.Message)
@@ -85,6 +82,14 @@ func RemoteHint(r state.Remote, cause state.FailureCause) string {
 		return "isonomia backup check --read-data --remote " + r.Name
 	}
 	return ""
+}
+
+// HarmlessHint returns a hint for a remote in a form that gives up no last copy. Most files of a damaged snapshot can still be read.
+func HarmlessHint(s *state.State, r state.Remote, hint string) string {
+	if hint == pruneDamagedHint(r) && len(s.OnlyOnRemote(r.Name)) > 0 {
+		return hint + " --dry-run"
+	}
+	return hint
 }
 
 func pruneDamagedHint(r state.Remote) string {

@@ -47,6 +47,7 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 	default:
 		out.Summary = record.Summary
 	}
+	out.Hint = health.HarmlessHint(s, r, out.Hint)
 	return out, true
 }
 
