@@ -87,3 +87,17 @@ func (in Compose) keepsApart(s *config.Service, component string) bool {
 	}
 	return was == types.PostgreSQLServer && !isManaged(s) && !slices.ContainsFunc(lastDeployed(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)
 }
+
+// leasesOfConversions returns those under which data run that are still to be converted. They keep their policies: the next ones
+// may be unlimited, and would then forbid a failover after a rollback.
+func leasesOfConversions(s *state.State, system string) (keys []string) {
+	for r := range s.SystemRefs(system) {
+		if !r.Managed || r.Obsolete {
+			continue
+		}
+		if source := s.ConversionSource(r.InstanceSpec); source != "" {
+			keys = append(keys, s.LeaseGroup(state.LeaseKeyOf(source))...)
+		}
+	}
+	return keys
+}

@@ -26,6 +26,9 @@ func LeaseChanges(parse config.Parser, s *state.State, in state.Intent) map[stri
 			delete(changes, key)
 		}
 	}
+	for _, key := range leasesOfConversions(s, in.System) {
+		delete(changes, key)
+	}
 	return changes
 }
 

@@ -192,6 +192,9 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 	if s.Nodes.At(all.Primary).Down { // no new replica could be filled, and an old one may have the only data
 		return all.Nodes()
 	}
+	if s.AwaitsConversion(component) { // the primary may die before that is done
+		return all.Nodes()
+	}
 	system, service, _ := state.SplitCustodyKey(component)
 	if s.PolicyOf(component).Replicas == 0 && !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Replicates && (!r.Obsolete || r.Phase.Alive()) }) {
 		return nil

@@ -315,6 +315,7 @@ func (d *decision) system(name string) {
 		d.failure(sys, in, failed)
 	case d.unprepared(sys, in):
 	case d.stranded(sys, in):
+	case d.lostItsConversion(sys, in):
 	case d.lostItsSource(sys, in):
 	case d.awaitsOrphanedJob(sys, in):
 	case d.adapt(sys, in):

@@ -1,0 +1,39 @@
+package reconcile
+
+import (
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// lostItsConversion rolls a deployment back if data that it converts have lost their node. Their replicas and snapshots are
+// those of the former service, which can then fail over as usual. Nothing has been written under the new name.
+func (d *decision) lostItsConversion(sys state.System, in state.Intent) bool {
+	if in.Outcome.Final() {
+		return false
+	}
+	for r := range d.s.SystemRefs(sys.Name) {
+		if r.Obsolete || !r.Managed {
+			continue
+		}
+		source := d.s.ConversionSource(r.InstanceSpec)
+		if source == "" || !needsFailover(d.s, source) {
+			continue
+		}
+		_, former, _ := state.SplitCustodyKey(source)
+		why := fmt.Sprintf("%s lost its node before %s had its data", former, r.Service)
+		if !mayRollBack(sys, in) {
+			d.stuck(sys, in, fmt.Sprintf("%s: start that node, or deploy the model with %s again so that it can fail over", why, former))
+			return false
+		}
+		d.rollback(in, state.RolledBack, fmt.Sprintf("%s: deploy again once %s runs", why, former), state.Fault{})
+		return true
+	}
+	return false
+}
+
+// needsFailover reports whether a component's data cannot be read until its own service has started on another copy.
+func needsFailover(s *state.State, component string) bool {
+	node, all := s.Custody.At(component).Node, s.Replication.At(component)
+	return !s.IsMember(node) || s.Nodes.At(node).Down || all.Promoting || all.Behind
+}
