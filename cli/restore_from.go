@@ -82,7 +82,7 @@ func (s restoreSource) describe(system string) string {
 }
 
 // copy makes all copies before anything is restored, and returns the restores of those. Of several services, those that
-// the source lacks are skipped, and so are the databases of a server that it has.
+// did not exist in the source are skipped, and so are the databases of a server that it has.
 func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
 	if !s.given() {
 		return wanted, nil
@@ -106,10 +106,10 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 		}
 		var snap api.Snapshot
 		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
-			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote, At: s.target})
+			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote, At: s.target, WholeSystem: len(wanted) > 1})
 		switch {
 		case err == nil:
-			req.Generation = snap.Generation
+			req.Service, req.Generation = snap.Service, snap.Generation
 			copied = append(copied, req)
 			show.Line(oneLine(fmt.Sprintf("The copy is snapshot %d of %s (%s).", snap.Generation, req.Service, snap.Why)))
 		case len(wanted) > 1 && api.CodeOf(err) == api.CodeNotFound && explain(err).Where == req.Service:

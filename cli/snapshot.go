@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -312,11 +313,14 @@ func restoreRequests(ctx context.Context, client *api.Client, system string, arg
 	}
 	var out []api.RestoreRequest
 	for _, s := range newestSnapshots(list) {
+		if s.Service = cmp.Or(s.InheritedBy, s.Service); slices.Contains(restoredServices(out), s.Service) {
+			continue
+		}
 		if !slices.Contains(managed, s.Service) || s.Carrier != "" { // it returns with its server
 			continue
 		}
 		req := api.RestoreRequest{System: system, Service: s.Service}
-		if !s.CoversFrom.IsZero() { // an archive may need a time: say so before other services have gone back
+		if !s.CoversFrom.IsZero() || s.InheritedBy != "" { // an archive may need a time: say so before other services have gone back
 			if _, err := client.PlanRestore(ctx, req); err != nil {
 				return nil, err
 			}

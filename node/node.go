@@ -378,7 +378,8 @@ func (n *Node) openAgent(context.Context) error {
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe,
 		Replica: recalling{replica, n.known}, Keeper: n.keeper, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
-		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
+		FetchProcessImage: n.content.UnpackForProcess,
+		Emit:              n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		},

@@ -324,8 +324,9 @@ type ImportOptions struct {
 	// Foreign marks an archive from another system, whose user ids mean nothing here. Owners, set-uid, set-gid and
 	// access control lists are then dropped.
 	Foreign bool
-	Key     *[32]byte // as in StateOptions
-	File    string    // as in archive.Options
+	Key     *[32]byte        // as in StateOptions
+	File    string           // as in archive.Options
+	Owners  archive.OwnerMap // likewise
 }
 
 // ImportTar makes a snapshot of a tar archive: see archive.Import. After an error, the next Collect removes what was
@@ -336,7 +337,7 @@ func (s *Store) ImportTar(ctx context.Context, r io.Reader, opts ImportOptions) 
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}
 	defer d.Close()
-	info, err := d.Import(ctx, r, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File})
+	info, err := d.Import(ctx, r, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign, File: opts.File, Owners: opts.Owners})
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}

@@ -121,7 +121,7 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	p.adds("c", "a b c")
 
 	says(t, p.with(withReplica, ""), ExitDone, "it gets replicas", "its data go to db")
-	says(t, p.cli("snapshots", "volume-data"), ExitDone, "before it got replicas")
+	says(t, p.cli("snapshots", "db"), ExitDone, "before it got replicas")
 	first := c.NodeNamed(p.awaitPair(""))
 	p.adds("d", "a b c d")
 	p.prints("db", `psql -U shop -Atc "SELECT count(*) FROM t"; PGPASSWORD= psql -wh 127.0.0.1 -U shop -c "" 2>&1 | grep -o "no password"`, "4 no password")
@@ -144,6 +144,10 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	says(t, p.with("", ""), ExitDone, "it gets the data of db")
 	p.adds("h", "a b c d e f g h")
 	p.prints("db", `id -u; psql -U shop -Atq -c "ALTER SYSTEM RESET ALL" -c "SELECT count(*) FROM pg_replication_slots"`, "0 0")
+
+	// The volume has inherited the server's history.
+	deployed(t, p.cli("restore", "db", "--yes", "--at", then.Format(time.RFC3339Nano)))
+	p.adds("i", "a b c d e f i")
 }
 
 func TestImageBeginsWithReplicas_Long(t *testing.T) {
@@ -170,6 +174,7 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	p.prints("db", "echo kept > /var/lib/postgresql/data/dump.sql", "")
 	says(t, p.with(line, ""), ExitRolledBack, `"dump.sql" outside the data directory`)
 	p.prints("db", "rm /var/lib/postgresql/data/dump.sql", "")
+	deployed(t, p.cli("snapshot", "volume-data"))
 
 	// Its volume comes in straight as the data of replicas.
 	deployed(t, p.cli("undeploy", "--yes"))
@@ -178,6 +183,10 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	p.system = "moved"
 	says(t, p.with(line, "", "--import", "volume-data="+source), ExitDone, "imported data")
 	p.adds("d", "a b c d")
+
+	// So does a snapshot of that volume.
+	deployed(t, p.cli("restore", "--from-system", "shop", "--yes"))
+	p.adds("e", "a b c e")
 }
 
 // After the upgrade the release's replica is promoted, its chain is replayed, and its data become a volume.

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -57,10 +58,7 @@ func convert(t *testing.T, c *modeltest.Cluster, want string) {
 
 func TestVolumeHasOneHolder(t *testing.T) {
 	t.Parallel()
-	c := modeltest.NewCluster(t, 3)
-	c.Upgrade()
-	c.Image = "image"
-	c.Redirect("n1", "n2", "n3")
+	c := clusterForImages(t)
 	refused := func(model, why string) {
 		t.Helper()
 		if _, diags := c.Compose(model); !strings.Contains(fmt.Sprintf("%+v", []config.Diagnostic(diags)), why) {
@@ -117,4 +115,87 @@ func TestWhatAnImageWithReplicasCannotHave(t *testing.T) {
 			t.Errorf("no %q in %v", want, diags)
 		}
 	}
+}
+
+func clusterForImages(t *testing.T) *modeltest.Cluster {
+	c := modeltest.NewCluster(t, 3)
+	c.Upgrade()
+	c.Image = "image"
+	c.Redirect("n1", "n2", "n3")
+	return c
+}
+
+func TestPrimaryDiesDuringAConversion(t *testing.T) {
+	t.Parallel()
+	for _, next := range []string{postgresImage("renamed", "replicas = 1"), postgresImage("pg", "")} {
+		for _, removed := range []bool{false, true} {
+			c := clusterForImages(t)
+			c.Run(postgresImage("pg", "replicas = 1"))
+			c.Decide()
+			old := c.Instance("pg")
+			heir := c.S.NodeName(c.S.Replication.At(modeltest.Server).Nodes()[0])
+			c.Sync(heir)
+			c.Decide()
+			lease := c.S.Leases.At(old.LeaseKey()).Wanted
+			c.Deploy(next)
+			if c.Decide(); c.S.Leases.At(old.LeaseKey()).Wanted != lease {
+				t.Errorf("the lease has changed from %v to %v", lease, c.S.Leases.At(old.LeaseKey()).Wanted)
+			}
+			for _, r := range c.S.InstancesIn("default", state.Planned) {
+				c.Report(r, state.Prepared, "")
+			}
+			c.Claim(old, state.Stopping)
+			c.Report(c.S.Instances.At(old.Key), state.Stopped, "")
+			if c.Decide(); c.S.Instances.Has(old.Key) {
+				t.Fatalf("the server has not stopped: %s", c.Where())
+			}
+			if c.Fenced(c.S.NodeName(old.Node)); removed {
+				c.Must(state.RemoveNode{ID: old.Node})
+			} else {
+				c.Decide()
+				c.Promote(heir)
+			}
+			c.Decide()
+			c.Settle()
+			if r := c.Instance("pg"); !r.Replicates || r.Phase != state.Active || c.S.NodeName(r.Node) != heir {
+				t.Errorf("removed = %t: %s does not serve: %s", removed, heir, c.Where())
+			}
+		}
+	}
+}
+
+func TestHistoryFollowsTheData(t *testing.T) {
+	t.Parallel()
+	c := clusterForImages(t)
+	c.Run(postgresImage("db", ""))
+	plain := c.AddSnapshot("data", state.Snapshot{ID: "plain"})
+	backup := c.S
+	c.Run(postgresImage("db", "replicas = 0"))
+	served := c.AddSnapshot("db", state.Snapshot{ID: "served"})
+	renamed := postgresImage("pg", "replicas = 0")
+	c.Run(renamed)
+	means := func(service string, generation uint64, want string) {
+		t.Helper()
+		got, _, former := reconcile.FormerSource(c.S, reconcile.RestoreRequest{System: "default", Service: service, Generation: generation})
+		if former != (want != "") || former && got.ID != want {
+			t.Errorf("%s@%d is %q, and former: %t; want %q", service, generation, got.ID, former, want)
+		}
+	}
+	means("pg", 0, "served")
+	means("pg", plain.Generation, "plain")
+	means("data", served.Generation, "served")
+	if got := plan.Counterpart(backup, "default", c.Instance("pg").InstanceSpec); !got.Has(plain) {
+		t.Errorf("in the backup they are %+v", got)
+	}
+
+	// The former name goes to other data.
+	c.Run(renamed + strings.ReplaceAll(postgresImage("db", "replicas = 0"), `"data"`, `"other"`))
+	other := c.AddSnapshot("db", state.Snapshot{ID: "other"})
+	means("pg", 0, "served")
+	means("pg", other.Generation, "")
+	if got := c.S.FormerNames(modeltest.Server); !slices.Equal(got, []string{plain.CustodyKey(), served.CustodyKey()}) {
+		t.Errorf("the former names are %v", got)
+	}
+	c.AddSnapshot("pg", state.Snapshot{ID: "own"})
+	means("pg", 0, "")
 }

@@ -59,6 +59,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 		t.s.Cluster.ServerSQL = existingDatabases(t.s)
 	}
 	t.s.Version = c.Version
+	labelSnapshots(t.s, "")
 	return Result{}
 }
 

@@ -28,8 +28,9 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.Archive = keptArchive(s, snap.Archive)
 	snap.Contents = contentsOf(s, snap)
+	snap.Volume = volumeLabel(s, snap.CustodyKey())
 	counter := snapshotCounter(snap.CustodyKey())
-	n := s.Counters.At(counter)
+	n := lastSnapshotNumber(s, snap.CustodyKey())
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
 		last.At, last.Checked, last.Before = snap.At, snap.Checked, max(snap.Before, last.Before)
 		if s.Version >= VerificationVersion {

@@ -74,6 +74,11 @@ func (s *State) AwaitsConversion(component string) bool {
 	return false
 }
 
+// AwaitsRecovery reports whether the snapshot was copied from a server to a volume, which cannot load it in that form.
+func (s Snapshot) AwaitsRecovery() bool {
+	return s.Container == volumeContainer && s.Type == imageServerContainer
+}
+
 // convertible holds unless r begins with the data of another component, and those are elsewhere.
 func convertible(s *State, r Instance) string {
 	source := s.ConversionSource(r.InstanceSpec)
@@ -91,6 +96,7 @@ func convertible(s *State, r Instance) string {
 func endConversion(s *State, r InstanceSpec) {
 	for _, component := range s.VolumeHolders(r.System, r.DataVolume()) {
 		if component != r.CustodyKey() {
+			labelSnapshots(s, component+"/")
 			dropCustody(s, component)
 			s.Drills = s.Drills.Delete(component)
 		}

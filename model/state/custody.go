@@ -109,6 +109,8 @@ type Snapshot struct {
 	Remote string `cbor:"42,keyasint,omitempty" json:",omitempty"`
 	// Worth is for a salvaged snapshot. Since Version 17.
 	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
+	// Volume names the shared volume for which its server stood in: see DataSet. Since Version 17.
+	Volume string `cbor:"50,keyasint,omitempty" json:",omitempty"`
 }
 
 // Key orders snapshots by component and generation.

@@ -95,6 +95,9 @@ type Config struct {
 	Tally func(context.Context, health.TallyQuery) health.Tallies
 	// Probe makes one round trip to another node. Without it, State alone says which nodes are up.
 	Probe func(ctx context.Context, node string) error
+
+	// FetchProcessImage is FetchPackage for an image that is to run outside of a container, whatever its instances need.
+	FetchProcessImage func(ctx context.Context, tree string) error
 }
 
 // emit records an event of a service.

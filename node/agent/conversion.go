@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -41,6 +42,9 @@ func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Ins
 	}
 	if savesSource(s, r, from) {
 		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // only to shorten saveSource
+	}
+	if server, runs := reconcile.ActiveOn(s, r.Node, r.System, from.Spec.Service, from.Spec.Container); runs && server.Replicates {
+		a.archiveBeforeSwitchover(ctx, server) // its chain ends here
 	}
 	return ctx.Err()
 }
@@ -94,4 +98,55 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 		a.saveSource(ctx, s, from)
 	}
 	return nil
+}
+
+// AsVolume adds to the catalogue the files of a volume, as they are after the recovery of a server's snapshot.
+func (a *Agent) AsVolume(ctx context.Context, s *state.State, volume state.Instance, from state.Snapshot) (state.Snapshot, error) {
+	var d data.Dumped
+	err := context.Canceled
+	a.withScratch(ctx, func() { d, err = a.instances.recoverIntoVolume(ctx, s, volume, from) })
+	if err != nil {
+		return from, fmt.Errorf("recover for %s what was saved with replicas (%s): %w", volume.Service, from.Why, err)
+	}
+	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // as in Extract
+	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
+	return snap, err
+}
+
+func (i *instances) recoverIntoVolume(ctx context.Context, s *state.State, volume state.Instance, from state.Snapshot) (none data.Dumped, _ error) {
+	r, err := i.serverFor(ctx, s, volume)
+	if err != nil {
+		return none, err
+	}
+	if err := i.cfg.FetchProcessImage(ctx, r.Spec.Package); err != nil {
+		return none, err
+	}
+	server, err := i.scratchTarget(ctx, s, r)
+	if err != nil {
+		return none, err
+	}
+	server.Instance.StateDir += serverMark + r.Container
+	files, err := i.scratchTarget(ctx, s, volume)
+	if err != nil {
+		return none, err
+	}
+	return i.cfg.States.AsVolume(ctx, s, server, files, from)
+}
+
+// serverFor returns the image of PostgreSQL that writes to a volume, as it would be with replicas.
+func (i *instances) serverFor(ctx context.Context, s *state.State, volume state.Instance) (state.Instance, error) {
+	for _, key := range s.UsersOf(volume.InstanceSpec) {
+		if err := i.fetchPackages(ctx, s, s.Instances.At(key)); err != nil {
+			return state.Instance{}, err
+		}
+	}
+	for _, db := range i.databasesIn(s, volume.InstanceSpec) {
+		if db.Engine == state.EnginePostgreSQL {
+			r := state.Instance{InstanceSpec: db.spec}
+			r.Container, r.Spec.Type, r.Spec.User, r.Managed = types.PostgreSQLServer, types.PostgreSQLServer, "", true
+			r.Spec.Launch.Container, r.Spec.Launch.Database = state.Container{}, state.EnginePostgreSQL
+			return r, nil
+		}
+	}
+	return state.Instance{}, errors.New("no image of PostgreSQL has its data in that volume: deploy one first")
 }

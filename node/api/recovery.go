@@ -121,7 +121,7 @@ func (c *Client) RecoverSite(ctx context.Context, req SiteRecoveryRequest) iter.
 	return stream(ctx, c.patient(), http.MethodPost, "/v1/recover/site", req, func(ev RecoveryEvent) bool { return ev.Result != nil }, nil)
 }
 
-// CopySnapshotRequest is the body of POST /v1/snapshots/copy. It needs FromSystem, FromBackup, At or FromCarrier.
+// CopySnapshotRequest is the body of POST /v1/snapshots/copy. It needs FromSystem, FromBackup, At, FromCarrier or FromComponent.
 type CopySnapshotRequest struct {
 	System     string `json:"system"`
 	Service    string `json:"service"`
@@ -131,8 +131,13 @@ type CopySnapshotRequest struct {
 	Generation uint64 `json:"generation,omitempty"`  // at the source; 0: the newest that is not bad
 	// At is as in RestoreRequest. The copy of a server is then a stray snapshot.
 	At time.Time `json:"at,omitzero"`
-	// FromCarrier, in place of all other sources, is a snapshot of the database's server, from which it is dumped.
+	// FromCarrier, in place of all other sources, is a snapshot of the database's server, from which it is dumped. For a volume
+	// it is the volume's copy of a server's snapshot, which is recovered.
 	FromCarrier uint64 `json:"from_carrier,omitempty"`
+	// FromComponent is a former name of the service's data, as SYSTEM/SERVICE/TYPE. The copy is a stray snapshot.
+	FromComponent string `json:"from_component,omitempty"`
+	// WholeSystem refuses the copy if the source lacks a snapshot of any data of the system that existed there.
+	WholeSystem bool `json:"whole_system,omitempty"`
 }
 
 // CopySnapshot makes a snapshot from another system or from a backup the newest one of a service. Nothing is restored.

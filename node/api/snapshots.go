@@ -37,6 +37,8 @@ type Snapshot struct {
 	CoversUntil time.Time `json:"covers_until,omitzero"`
 	// Carrier is the service of type postgresql whose snapshots have this service's data too.
 	Carrier string `json:"carrier,omitempty"`
+	// InheritedBy is the service that has these data now, after a rename or a change of replicas. A restore goes there.
+	InheritedBy string `json:"inherited_by,omitempty"`
 }
 
 // SnapshotRequest is the body of POST /v1/snapshots.

@@ -123,7 +123,14 @@ func (c *Store) fetch(ctx context.Context, kind api.TransferKind, tree, from str
 }
 
 // Unpack brings a package here and lays it out, whole or not at all.
-func (c *Store) Unpack(ctx context.Context, pkg string) error {
+func (c *Store) Unpack(ctx context.Context, pkg string) error { return c.unpack(ctx, pkg) }
+
+// UnpackForProcess is Unpack that also lays an image out for a program which is no container.
+func (c *Store) UnpackForProcess(ctx context.Context, pkg string) error {
+	return c.unpack(ctx, pkg, rootfs.OneOwner)
+}
+
+func (c *Store) unpack(ctx context.Context, pkg string, more ...rootfs.Owners) error {
 	if err := c.Fetch(ctx, pkg); err != nil {
 		return err
 	}
@@ -135,7 +142,7 @@ func (c *Store) Unpack(ctx context.Context, pkg string) error {
 		c.MakeRoom(ctx, c.sizeOf(id))
 	}
 	defer c.dirLocks.Lock(pkg)() // it may be on its way out
-	for _, owners := range formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg) {
+	for _, owners := range append(formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg), more...) {
 		if err := c.unpacked.Unpack(ctx, id, owners); err != nil {
 			return err
 		}

@@ -128,6 +128,7 @@ func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (ap
 }
 
 func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error) {
+	s, req, _ = inPresentTerms(s, req)
 	d, err := decideRestore(s, req)
 	if err != nil {
 		return api.ActionPlan{}, err

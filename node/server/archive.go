@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/dumps"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -44,8 +45,11 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	}
 	system := systemOf(q.Get("system"))
 	service, container, _ := strings.Cut(q.Get("service"), "/")
-	container = cmp.Or(container, presentContainer(s, system, service))
-	snap, err := refusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
+	snap, found := reconcile.SnapshotInHistory(s, system, service, number)
+	if !found || container != "" {
+		container = cmp.Or(container, presentContainer(s, system, service))
+		snap, err = refusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
+	}
 	if err == nil {
 		err = n.cfg.States.Reach(r.Context(), s, snap)
 	}
@@ -80,7 +84,8 @@ func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	if err := n.cfg.States.Export(r.Context(), snap, r.URL.Query().Get("path"), w); errors.Is(err, archive.ErrNoPath) {
+	stored := func(w io.Writer) error { return n.cfg.States.Export(r.Context(), snap, r.URL.Query().Get("path"), w) }
+	if err := volumes.Export(snap, w, stored); errors.Is(err, archive.ErrNoPath) {
 		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "A path begins at the top of the service's data."})
 	} else if err != nil {
 		n.cfg.Log.Warn("sending an archive", "snapshot", id, "err", err)
@@ -111,7 +116,8 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	}
 	var info snapshotstore.StateInfo
 	warnings, err := receive(s, inst, r.Body, func(file string, content io.Reader) (err error) {
-		info, err = n.cfg.Store.ImportTar(r.Context(), content, snapshotstore.ImportOptions{Foreign: true, Key: key, File: file, Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
+		info, err = n.cfg.Store.ImportTar(r.Context(), content, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(inst.InstanceSpec), Key: key, File: file,
+			Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
 		return err
 	})
 	var entry *snapshotstore.EntryError

@@ -33,7 +33,10 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		req.At, req.Generation = time.Time{}, snap.Generation
+		req.At, req.Service, req.Generation = time.Time{}, snap.Service, snap.Generation
+	}
+	if req, err = n.withOwnSnapshot(r, req); err != nil {
+		return nil, err
 	}
 	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r.Context(), req) })
 }
@@ -79,7 +82,7 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 
 // withNomineeOf offers a take-over the best copy of a server whose node is down, before any snapshot.
 func (n *Server) withNomineeOf(ctx context.Context, s *state.State, req api.RestoreRequest) *state.State {
-	r, _ := reconcile.StateInstance(s, req.System, req.Service) // decideRestore refuses what is not there
+	r, _ := reconcile.StateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service)) // decideRestore refuses what is not there
 	return n.withNominees(ctx, s, func(component, node string) bool { return component == r.DataKey() && s.Nodes.At(node).Down })
 }
 

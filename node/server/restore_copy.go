@@ -36,18 +36,22 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	switch {
 	case err != nil:
 		return out, err
-	case !elsewhere && !timed && req.FromCarrier == 0:
+	case !elsewhere && !timed && req.FromCarrier == 0 && req.FromComponent == "":
 		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system names the system that gets the data."}
 	case timed && req.Generation != 0, req.FromCarrier != 0 && (timed || elsewhere):
 		return out, &api.Error{Code: api.CodeUsage, Message: "give either a time or the number of a snapshot"}
 	case !access.MaySee(r.Context(), s, req.FromSystem): // a person has one role in all their systems
 		return out, &api.Error{Code: api.CodeDenied, Message: "refused: that needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
 	}
-	to, err := stateInstance(s, req.System, req.Service)
+	to, err := stateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service))
+	isVolume := to.Container == types.Volume
+	mayHaveArchive := types.Of(to.Spec.Type).Archives || isVolume && (elsewhere || len(s.FormerNames(to.CustodyKey())) > 0)
 	switch {
 	case err != nil:
 		return out, err
-	case to.Carrier == "" && (timed && !types.Of(to.Spec.Type).Archives || req.FromCarrier != 0):
+	case isVolume && req.FromCarrier != 0:
+		return n.asVolume(r, s, to, req)
+	case to.Carrier == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
 		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
 			Message: req.Service + " has no archive of WAL: only a service of type postgresql and its databases have one"}
 	case req.FromCarrier != 0:
@@ -65,10 +69,10 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		e.Message += fmt.Sprintf("; the newest WAL could not be archived: %v", stuck)
 		return out, &e
 	}
-	if err != nil || out.Service == req.Service {
+	if isOfServer := out.Service != to.Service || isVolume && out.Stray; err != nil || !isOfServer {
 		return out, err
 	}
-	return n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromCarrier: out.Generation})
+	return n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
 }
 
 // archiveNewest brings the source's chain up to date if the time needs that. So it does before a server goes back, which may
@@ -136,6 +140,7 @@ func (n *Server) listed(s *state.State, snap state.Snapshot) api.Snapshot {
 	if head.Generation == snap.Generation {
 		out.CoversFrom, out.CoversUntil = snap.Archive.From, snap.Archive.Until
 	}
+	out.InheritedBy = s.InheritedBy(snap)
 	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Carrier)
 	return out
 }

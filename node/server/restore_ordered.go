@@ -29,7 +29,12 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
-	p, err := refusalAsAPI(reconcile.PlanRestore(s, reconcile.RestoreRequest{System: system, Service: name, Generation: req.Snapshot, Onto: to.ID}))
+	asked := reconcile.RestoreRequest{System: system, Service: name, Generation: req.Snapshot, Onto: to.ID}
+	if source, _, former := reconcile.FormerSource(s, asked); former {
+		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("snapshot %d is of %s, and must be copied before the data can move", source.Generation, source.Service),
+			Hint: "Restore it without --node first."}
+	}
+	p, err := refusalAsAPI(reconcile.PlanRestore(s, asked))
 	if err != nil {
 		return change{}, err
 	}

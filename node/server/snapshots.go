@@ -65,7 +65,7 @@ func (n *Server) getSnapshots(r *http.Request) (any, error) {
 		}
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Container, b.Container), cmp.Compare(b.Generation, a.Generation))
 	})
-	return out, nil
+	return append(out, n.listedUnderOtherNames(s, system, service)...), nil
 }
 
 // refusalAsAPI passes on the results of a decision, with a reconcile.Refusal as the API's error.

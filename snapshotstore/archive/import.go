@@ -27,6 +27,12 @@ type Options struct {
 	Foreign bool        // owners, set-uid, set-gid and access control lists are dropped
 	File    string      // if set, the input is no archive, but the content of the only file, which has this name
 	IDs     IDMap       // if set, access control lists, which have ids too, are dropped
+	Owners  OwnerMap    // if set, Foreign does not drop the owners, but replaces them
+}
+
+// OwnerMap replaces a user or group id of an archive whose top directory belongs to the user top; that is 0 if it is not listed.
+type OwnerMap interface {
+	Stored(id, top uint32) uint32
 }
 
 // IDMap replaces the user and group ids of an archive.
@@ -54,7 +60,7 @@ func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options
 
 // ImportOver is Import into a tree that has the entries of walk already, unless that is nil. Their objects must be stored.
 func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) error) error, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
-	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, ids: opts.IDs, top: newDir(),
+	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, ids: opts.IDs, owners: opts.Owners, top: newDir(),
 		first: map[*tree.Entry]string{}}
 	if m.ids != nil {
 		m.top.UID, m.top.GID = m.ids.OfTop(), m.ids.OfTop()
@@ -112,6 +118,7 @@ type importer struct {
 	limits  tree.Limits
 	foreign bool
 	ids     IDMap
+	owners  OwnerMap
 	top     *node
 	totals  tree.Totals
 	skipped uint64
@@ -181,10 +188,9 @@ func (m *importer) member(path string, h *tar.Header, r io.Reader) error {
 	return m.put(path, e, h)
 }
 
-// dropRights removes the metadata that depends on the source machine or grants privileges: owners, set-uid, set-gid and ACLs.
+// dropRights removes the metadata that grants privileges: set-uid, set-gid and ACLs.
 func dropRights(e *tree.Entry) {
 	e.Mode &= 0o1777
-	e.UID, e.GID = 0, 0
 	e.Xattrs = withoutACLs(e.Xattrs)
 }
 
@@ -195,6 +201,11 @@ func withoutACLs(all []tree.Xattr) []tree.Xattr {
 // stored returns an entry as the snapshot gets it. That includes the directories which the archive only implies.
 func (m *importer) stored(x *node) tree.Entry {
 	e := *x.Entry
+	if m.foreign && m.owners != nil {
+		e.UID, e.GID = m.owners.Stored(e.UID, m.top.UID), m.owners.Stored(e.GID, m.top.UID)
+	} else if m.foreign {
+		e.UID, e.GID = 0, 0
+	}
 	if m.ids != nil {
 		e.UID, e.GID, e.Xattrs = m.ids.Stored(e.UID), m.ids.Stored(e.GID), withoutACLs(e.Xattrs)
 	}

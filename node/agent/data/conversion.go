@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
@@ -62,4 +63,26 @@ func copyVolume(ctx context.Context, from Target, dir string) error {
 	none := func(string) bool { return false }
 	_, err = statedir.Mirror{Never: none, Leave: none}.Copy(p.Dir, dir)
 	return err
+}
+
+// AsVolume recovers the snapshot of a server, and stores the result as that of a volume. Both targets are scratch ones.
+func (d *Store) AsVolume(ctx context.Context, s *state.State, server, volume Target, from state.Snapshot) (out Dumped, err error) {
+	err = server.Stage.Try(ctx, 0, func(ctx context.Context) error {
+		p, err := d.unpackForTest(ctx, s, server, from, false)
+		if err != nil {
+			return err
+		}
+		if err := server.Module.Load(ctx, server.Instance, p); err != nil {
+			return err
+		}
+		if err := d.Convert(ctx, server, volume); err != nil {
+			return err
+		}
+		if err := statedir.Remove(server.Instance.StateDir); err != nil { // the store needs the room
+			return err
+		}
+		out, err = d.Dump(ctx, s, volume, Ended)
+		return err
+	})
+	return out, err
 }

@@ -27,6 +27,9 @@ type Loaded struct {
 // Load replaces the state of a stopped target with a stored snapshot, and verifies the result.
 // Plain files are changed in place if there is no room beside them, so the caller must have saved them.
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
+	if snap.AwaitsRecovery() && t.Instance.Type == types.Volume {
+		return Loaded{}, fmt.Errorf("snapshot %d is only a step in the copy of a server's: restore the one that it came from", snap.Generation)
+	}
 	defer d.stages.Lock(string(t.Stage))()
 	err := d.makeWay(ctx, t, snap)
 	var l Loaded

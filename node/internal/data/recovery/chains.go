@@ -15,6 +15,9 @@ import (
 
 // SourceServer returns the component that has the data of a server or a carried database in a system.
 func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
+	if of.DataVolume() != "" {
+		return plan.NameAmong(s, plan.Counterpart(s, system, of), nil, "", 0)
+	}
 	_, service, container := state.SplitCustodyKey(of.DataKey())
 	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Carrier, state.CustodyKey(system, service, container))
 }
@@ -24,19 +27,21 @@ type search struct {
 	*Recoverer
 	req       api.CopySnapshotRequest
 	component string
+	set       state.DataSet
 	seen      []state.Snapshot
 }
 
 // chainAt brings a chain that covers req.At into the store: from the cluster, or else from a remote.
-func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component string, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
-	q, trouble := &search{Recoverer: r, req: req, component: component}, ""
+func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
+	q, trouble := &search{Recoverer: r, req: req, component: component, set: s.DataSetOf(component)}, ""
+	q.set.Volume = cmp.Or(q.set.Volume, to.DataVolume()) // only the backups may know that system
 	if req.FromBackup == "" {
-		q.seen = slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return !state.HeldByOther(s, x, "") })
+		q.seen = slices.DeleteFunc(s.History(q.set), func(x state.Snapshot) bool { return !state.HeldByOther(s, x, "") })
 	} else if _, err := remoteNamed(s, req.Remote); err != nil {
 		return state.Snapshot{}, err
 	}
 	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
-		if staysThere := !slices.Contains(snap.Holders, r.cfg.Node) && snap.System == req.System && plan.GrowsOnRemote(s, snap); staysThere {
+		if staysThere := !slices.Contains(snap.Holders, r.cfg.Node) && snap.CustodyKey() == to.DataKey() && plan.GrowsOnRemote(s, snap); staysThere {
 			return snap, nil
 		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
@@ -75,8 +80,10 @@ func (q *search) onRemote(ctx context.Context, s *state.State, remote state.Remo
 	var snaps []state.Snapshot
 	holders := map[string]backup.Backup{}
 	for _, b := range slices.Backward(backups) {
-		for _, snap := range b.SnapshotsOf(q.component) {
-			snaps, holders[snap.ID] = append(snaps, snap), b
+		for _, snap := range b.Snapshots {
+			if q.set.Has(snap) {
+				snaps, holders[snap.ID] = append(snaps, snap), b
+			}
 		}
 	}
 	q.seen = append(q.seen, snaps...)

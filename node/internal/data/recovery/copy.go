@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -19,35 +20,36 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Copy puts a snapshot of another system or of a backup into this node's store, for the service of an instance. The caller
+// Copy puts a snapshot of another system, of a former name or of a backup into this node's store, for the service of an instance. The caller
 // adds the result to the catalogue, and holds the store meanwhile. For a carried database it may be a stray snapshot of its server.
 func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (out state.Snapshot, err error) {
 	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
 		return out, err
 	}
-	from := state.CustodyKey(cmp.Or(req.FromSystem, to.System), to.Service, to.Container)
+	system := cmp.Or(req.FromSystem, to.System)
 	var snap state.Snapshot
 	switch {
 	case !req.At.IsZero():
-		snap, err = r.chainAt(ctx, s, SourceServer(s, cmp.Or(req.FromSystem, to.System), to), key, req)
+		snap, err = r.chainAt(ctx, s, SourceServer(s, system, to), to, key, req)
 	case req.FromBackup != "":
-		snap, err = r.fromBackup(ctx, s, from, to, key, req)
+		snap, err = r.fromBackup(ctx, s, to, key, req)
 	default:
-		snaps := slices.Concat(s.ComponentSnapshots(from), s.ComponentSnapshots(s.Custody.At(from).Carrier))
-		if snap, err = pick(snaps, holding(s, snaps, from, to, req.Generation), req.Generation, "the cluster"); err == nil {
+		if snap, err = clusterOffer(s, system).choose(s, to, req); err == nil {
 			snap.Why, snap.Remote, err = "", "", r.cfg.FetchSnapshot(ctx, s, snap)
 		}
 	}
 	if err != nil {
 		return out, err
 	}
-	if snap.Container == to.Container {
-		return r.adopt(ctx, snap, to)
+	isOfCarrier := to.Carrier != "" && snap.Container != to.Container
+	if isOfCarrier {
+		_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
 	}
-	_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
 	out, err = r.adopt(ctx, snap, to)
-	out.Stray, out.Archive.Target = true, snap.At
+	if forOneRestore := isOfCarrier || out.AwaitsRecovery() || req.FromComponent != ""; forOneRestore {
+		out.Stray, out.Archive.Target = true, snap.At
+	}
 	return out, err
 }
 
@@ -60,19 +62,25 @@ func (r *Recoverer) adopt(ctx context.Context, snap state.Snapshot, to state.Ins
 	out = state.Snapshot{System: to.System, Service: to.Service, Container: to.Container, Type: snap.Type, ID: snap.ID, Facts: snap.Facts, Size: snap.Size,
 		Files: snap.Files, Ownership: snap.Ownership, Encrypted: key != nil, Server: snap.Server, Schema: snap.Schema, Node: r.cfg.Node, At: time.Now().UTC(),
 		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, stamp(snap.At), snap.Why)}
+	if snap.Service != to.Service {
+		out.Why += ", when its data were those of " + snap.Service
+	}
+	if to.IsImageServer() { // it loads the files of a volume as they are
+		out.Type = to.Spec.Type
+	}
 	if out.Remote = snap.Remote; out.Remote != "" {
 		return out, nil
 	}
 	if from := snap.CustodyKey(); from == to.CustodyKey() && checkKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
 		return out, nil
 	}
-	// Without facts, modules load it like an archive: its owners, roles and passwords do not count.
+	// Without facts, modules load it like an archive: its roles, its passwords and its owners outside of containers do not count.
 	out.Facts, out.Ownership = "", true
-	out.ID, err = recode(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Key: key})
+	out.ID, err = recode(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(to), Key: key})
 	return out, err
 }
 
-func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
+func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
 	cfg, err := remoteNamed(s, req.Remote)
 	if err != nil {
 		return snap, err
@@ -86,10 +94,10 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component st
 		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
 			Hint: fmt.Sprintf("The next one that can be read is of %s: --from-backup %s", stamp(src.backup.Time), src.backup.ID)}
 	}
-	component = holding(src.state, src.backup.Snapshots, component, to, req.Generation)
-	if snap, err = pick(src.backup.Snapshots, component, req.Generation, "backup "+src.backup.ID); err != nil {
+	if snap, err = (offer{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).choose(s, to, req); err != nil {
 		return snap, err
 	}
+	component := snap.CustodyKey()
 	snap.Why = ", from backup " + src.backup.ID
 	if req.Generation == 0 {
 		for _, reason := range plan.PassedOver(src.state, src.backup.Snapshots, snap) {

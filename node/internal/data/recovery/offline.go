@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -48,7 +49,12 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 	var components, all []string
 	for _, x := range o.src.backup.Snapshots {
 		all = append(all, x.Service+" in system "+x.System)
-		if cmp.Or(system, x.System) == x.System && (service == x.Service || service == x.Service+"/"+x.Container) {
+		if cmp.Or(system, x.System) != x.System {
+			continue
+		}
+		if set := dataSetCalled(o.src.state, x.System, service); set.Has(x) {
+			components = append(components, plan.NameAmong(o.src.state, set, o.src.backup.Snapshots, service, generation))
+		} else if service == x.Service || service == x.Service+"/"+x.Container {
 			components = append(components, x.CustodyKey())
 		}
 	}
@@ -63,6 +69,20 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 	}
 	return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s has %s", where, strings.Join(components, " and ")),
 		Hint: "Say which, with --system or as SERVICE/TYPE."}
+}
+
+// dataSetCalled also takes a service without data of its own for the only volume that it writes: it may have got replicas since.
+func dataSetCalled(s *state.State, system, service string) state.DataSet {
+	set, ok := s.DataSetCalled(system, service)
+	if ok || len(s.ServiceSnapshots(system, service)) > 0 {
+		return set
+	}
+	for _, r := range s.ServiceInstances(system, service) {
+		if written := r.Spec.Launch.Writes(); len(written) == 1 && !r.Managed {
+			return s.DataSetIn(system, written[0])
+		}
+	}
+	return set
 }
 
 // PassedOver says why the snapshot that Find has chosen is not the newest that the cluster had.
@@ -92,12 +112,12 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 	defer func() { err = errors.Join(err, store.Close()) }()
 	if path != "" {
 		return o.src.stream(ctx, store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
-			return from.ExportPart(ctx, root, path, w)
+			return volumes.Export(snap, w, func(w io.Writer) error { return from.ExportPart(ctx, root, path, w) })
 		})
 	}
 	snap.Facts = "" // an archive has none, so damage to them does not matter
 	if err := o.src.fetch(ctx, store, snap, progress); err != nil {
 		return err
 	}
-	return store.ExportTar(ctx, root, w)
+	return volumes.Export(snap, w, func(w io.Writer) error { return store.ExportTar(ctx, root, w) })
 }

@@ -160,7 +160,7 @@ func pick(snaps []state.Snapshot, component string, generation uint64, where str
 		have = append(have, fmt.Sprintf("%s@%d (%s)", service, x.Generation, describe(x).Verdict))
 	}
 	if len(have) == 0 {
-		return state.Snapshot{}, &api.Error{Code: api.CodeNotFound, Where: service, Message: fmt.Sprintf("%s has no snapshot of a %s called %s in system %s", where, typ, service, system)}
+		return state.Snapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no snapshot of a %s called %s in system %s", where, typ, service, system)}
 	}
 	return state.Snapshot{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has only %s", where, strings.Join(have, ", ")), Hint: "Name one with its number."}
 }

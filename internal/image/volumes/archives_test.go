@@ -1,0 +1,42 @@
+package volumes
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+func TestOwnersOfAnImport(t *testing.T) {
+	t.Parallel()
+	const service = 70000
+	shared, own := Owners{shared: true}, Owners{container: true}
+	for _, tc := range []struct {
+		to            Owners
+		id, top, want uint32
+	}{{shared, 33, 0, DiskBase + 33}, {shared, DiskBase + 33, 0, DiskBase + 33}, {shared, service, service, Unowned},
+		{own, 33, service, DiskBase + 33}, {own, 33, 33, 0}, {Owners{}, 33, service, 0}} {
+		if got := tc.to.Stored(tc.id, tc.top); got != tc.want {
+			t.Errorf("%+v: stored as %d", tc, got)
+		}
+	}
+}
+
+func TestExportHasTheOwnersInside(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	volume := state.Snapshot{Container: types.Volume}
+	if err := Export(volume, &out, func(io.Writer) error { return errors.ErrUnsupported }); !errors.Is(err, errors.ErrUnsupported) || out.Len() > 0 {
+		t.Fatalf("a failure gives %v and %d bytes", err, out.Len())
+	}
+	err := Export(volume, &out, func(w io.Writer) error {
+		return tar.NewWriter(w).WriteHeader(&tar.Header{Format: tar.FormatPAX, Name: "su", Mode: 0o4755, Uid: DiskBase, Gid: DiskBase + 44})
+	})
+	if h, _ := tar.NewReader(&out).Next(); err != nil || h.Uid != 0 || h.Gid != 44 || h.Mode != 0o755 {
+		t.Errorf("%+v: %v", h, err)
+	}
+}

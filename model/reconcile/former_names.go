@@ -1,0 +1,72 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// This file reads a person's request by all names that the data have had: see state.DataSet.
+
+// PresentService returns the service that now has the data which a person calls by a name.
+func PresentService(s *state.State, system, service string) string {
+	set, _ := s.DataSetCalled(system, service)
+	if r, deployed := s.DeployedHolder(set); deployed {
+		return r.Service
+	}
+	return service
+}
+
+// SnapshotInHistory returns the snapshot with a number among all of a shared volume's data; 0 is the newest. Those of the named
+// service go first, because before CopiesVersion each name had numbers of its own.
+func SnapshotInHistory(s *state.State, system, service string, generation uint64) (state.Snapshot, bool) {
+	set, _ := s.DataSetCalled(system, service)
+	if generation == 0 {
+		return newestInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().CanBeNewest() })
+	}
+	if named, ok := newestInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation && x.Service == service }); ok {
+		return named, true
+	}
+	return newestInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation })
+}
+
+func newestInHistory(s *state.State, set state.DataSet, such func(state.Snapshot) bool) (state.Snapshot, bool) {
+	all := slices.DeleteFunc(s.History(set), func(x state.Snapshot) bool { return !such(x) })
+	if len(all) == 0 {
+		return state.Snapshot{}, false
+	}
+	return slices.MaxFunc(all, plan.CompareInHistory), true
+}
+
+// FormerSource returns the snapshot that a restore means, if it was taken under a former name. It must then be copied to r,
+// which has the data now.
+func FormerSource(s *state.State, req RestoreRequest) (source state.Snapshot, r state.Instance, ok bool) {
+	set, _ := s.DataSetCalled(req.System, req.Service)
+	r, deployed := s.DeployedHolder(set)
+	if !deployed || s.ConversionSource(r.InstanceSpec) != "" {
+		return source, r, false
+	}
+	held := s.Custody.At(r.CustodyKey())
+	withinReach := s.IsMember(held.Node) && !s.Nodes.At(held.Node).Down || held.Snapshot != ""
+	switch {
+	case req.Generation != 0:
+		source, ok = SnapshotInHistory(s, req.System, req.Service, req.Generation)
+	case withinReach && !req.TakeOver:
+		source, ok = newestInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().RestoredByDefault() })
+		ok = ok && !source.Bad()
+	case !withinReach && state.Heir(s, r.CustodyKey()).Node == "":
+		source, ok = newestInHistory(s, set, func(x state.Snapshot) bool {
+			return x.Kind().RestoredByDefault() && !x.Bad() && state.HeldByOther(s, x, "")
+		})
+	}
+	return source, r, ok && source.CustodyKey() != r.CustodyKey()
+}
+
+// WithCopy returns a copy of s in which r has a FormerSource under the same number, for the plan of its restore.
+func WithCopy(s *state.State, source state.Snapshot, r state.Instance) *state.State {
+	source.Service, source.Container = r.Service, r.Container
+	then := *s
+	then.Snapshots = s.Snapshots.Set(source.Key(), source)
+	return &then
+}

@@ -1,0 +1,77 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// offer is what a backup or the cluster has to copy from.
+type offer struct {
+	state *state.State
+	snaps []state.Snapshot
+	where string // for errors
+}
+
+func clusterOffer(s *state.State, system string) offer {
+	o := offer{state: s, where: "the cluster"}
+	for _, x := range s.Snapshots.Prefix(system + "/") {
+		o.snaps = append(o.snaps, x)
+	}
+	return o
+}
+
+// choose returns the snapshot that a request means for an instance in s.
+func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
+	if req.WholeSystem {
+		if err := o.checkWhole(s, req); err != nil {
+			return state.Snapshot{}, err
+		}
+	}
+	snap, _, err := o.snapshotFor(to, req)
+	return snap, err
+}
+
+// snapshotFor also reports whether the source had such data at all. Only if not does its error have a Where, by which a client
+// knows that it may leave the service out.
+func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (_ state.Snapshot, existed bool, _ error) {
+	set := plan.Counterpart(o.state, cmp.Or(req.FromSystem, to.System), to)
+	existed = slices.ContainsFunc(set.Names, o.state.Custody.Has)
+	name := cmp.Or(req.FromComponent, plan.NameAmong(o.state, set, o.snaps, req.Service, req.Generation))
+	snaps := o.snaps
+	if set.Volume != "" || req.FromComponent != "" {
+		snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !set.Has(x) })
+	}
+	snap, err := pick(snaps, holding(o.state, snaps, name, to, req.Generation), req.Generation, o.where)
+	if e := new(api.Error); errors.As(err, &e) && e.Code == api.CodeNotFound {
+		e.Where = to.Service
+		if existed {
+			e.Where, e.Hint = "", "Choose a source that has them, or restore the other services by name."
+			e.Message += fmt.Sprintf(", although the data of %s existed there", to.Service)
+		}
+	}
+	return snap, existed, err
+}
+
+// checkWhole refuses a source that would take only a part of a system back. Stores that are younger than it may stay as they are.
+func (o offer) checkWhole(s *state.State, req api.CopySnapshotRequest) error {
+	stores := slices.DeleteFunc(s.SystemInstances(req.System), func(r state.Instance) bool { return !r.Managed || r.Obsolete })
+	found, lacking := map[string]bool{}, map[string]error{}
+	for _, r := range stores {
+		_, existed, err := o.snapshotFor(r.InstanceSpec, api.CopySnapshotRequest{FromSystem: req.FromSystem})
+		if found[r.CustodyKey()] = err == nil; existed {
+			lacking[r.CustodyKey()] = err
+		}
+	}
+	for _, r := range stores {
+		if err := lacking[r.CustodyKey()]; err != nil && !found[r.Carrier] {
+			return err
+		}
+	}
+	return nil
+}
