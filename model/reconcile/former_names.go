@@ -48,7 +48,7 @@ func FormerSource(s *state.State, req RestoreRequest) (source state.Snapshot, r 
 		return source, r, false
 	}
 	held := s.Custody.At(r.CustodyKey())
-	withinReach := s.IsMember(held.Node) && !s.Nodes.At(held.Node).Down || held.Snapshot != ""
+	withinReach := s.IsMember(held.Node) && !s.Nodes.At(held.Node).Down || s.Copies(r.CustodyKey()).Reaches(held.Snapshot)
 	switch {
 	case req.Generation != 0:
 		source, ok = SnapshotInHistory(s, req.System, req.Service, req.Generation)
@@ -57,10 +57,10 @@ func FormerSource(s *state.State, req RestoreRequest) (source state.Snapshot, r 
 		ok = ok && !source.Bad()
 	case !withinReach && state.Heir(s, r.CustodyKey()).Node == "":
 		source, ok = newestInHistory(s, set, func(x state.Snapshot) bool {
-			return x.Kind().RestoredByDefault() && !x.Bad() && state.HeldByOther(s, x, "")
+			return x.Kind().RestoredByDefault() && !x.Bad() && state.HeldByOther(s, s.WithBackup(x), "")
 		})
 	}
-	return source, r, ok && source.CustodyKey() != r.CustodyKey()
+	return s.WithBackup(source), r, ok && source.CustodyKey() != r.CustodyKey()
 }
 
 // WithCopy returns a copy of s in which r has a FormerSource under the same number, for the plan of its restore.

@@ -42,6 +42,9 @@ func (n *Server) withOwnSnapshot(r *http.Request, req api.RestoreRequest) (api.R
 	if _, err := decideRestore(s, req); err != nil {
 		return req, err
 	}
+	if !(api.RestoreSource{Generation: req.Generation}).IsNoWorseThan(req.Planned) { // the copy's number will not tell
+		return req, outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
+	}
 	snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, FromComponent: former})
 	req.Generation = snap.Generation
 	return req, err

@@ -36,7 +36,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 		snap, err = r.fromBackup(ctx, s, to, key, req)
 	default:
 		if snap, err = clusterOffer(s, system).choose(s, to, req); err == nil {
-			snap.Why, snap.Remote, err = "", "", r.cfg.FetchSnapshot(ctx, s, snap)
+			snap.Why, snap.Remote, err = "", "", r.cfg.FetchSnapshot(ctx, s, s.WithBackup(snap))
 		}
 	}
 	if err != nil {
