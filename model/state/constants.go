@@ -98,6 +98,9 @@ const maxLosses = 20
 // volumeContainer is the container of shared volumes.
 const volumeContainer = "volume"
 
+// imageServerContainer is the container of the servers that may stand in for a volume.
+const imageServerContainer = "postgresql"
+
 // DrillVersion is the first version of State that has drills.
 const DrillVersion = 7
 

@@ -8,9 +8,6 @@ import (
 // A conversion gives data another component, and their copies stay under the former one, whose keys encrypt them. What lasts
 // is the name of their shared volume. Data without one never change their component.
 
-// imageServerContainer is the container of the servers that may stand in for a volume.
-const imageServerContainer = "postgresql"
-
 // DataSet is the lasting identity of some data.
 type DataSet struct {
 	System string
