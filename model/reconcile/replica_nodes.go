@@ -53,7 +53,8 @@ func (d *decision) rebootingReplicas(component string, all state.Replication) (n
 // replicasPrint returns a fingerprint of the inputs of plan.WantedReplicas. Other systems and servers may free resources.
 func (d *decision) replicasPrint(sys state.System, component string, failing []string) string {
 	_, service, _ := state.SplitCustodyKey(component)
-	print := fmt.Append(nil, d.nodesPrint(sys), failing)
+	// The whole record counts: a failure ends, and a whole copy is released, without a new revision.
+	print := fmt.Append(nil, d.nodesPrint(sys), failing, d.s.Replication.At(component), d.s.Custody.At(component))
 	for _, r := range d.s.ServiceInstances(sys.Name, service) {
 		print = fmt.Append(print, r.Phase)
 	}

@@ -196,3 +196,19 @@ func TestStraysLeaveRoomForARestoreToATime(t *testing.T) {
 	stray.Snapshot.Archive.Target = modeltest.Epoch
 	c.Must(stray)
 }
+
+func TestPrimaryGetsAReplicaOnceItsFailureEnds(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewReplicated(t, "replicas = 1\nstrict = true")
+	c.Fenced("n2")
+	c.FailPrimary("")
+	c.Must(state.RemoveNode{ID: replicaID})
+	c.Decide()
+	_, memory, _ := reconcile.Decide(c.S, reconcile.View{}, reconcile.Memory{}, modeltest.Epoch)
+	c.Must(state.ReportPrimary{Component: modeltest.Server, Node: primaryID, Epoch: c.S.Custody.At(modeltest.Server).Epoch})
+	cmds, _, _ := reconcile.Decide(c.S, reconcile.View{}, memory, modeltest.Epoch)
+	c.Must(cmds...)
+	if got := c.Replicas(); got != "n1: n3" {
+		t.Errorf("the server is on %q", got)
+	}
+}
