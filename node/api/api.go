@@ -23,6 +23,8 @@ type Error struct {
 	Where   string `json:"where,omitempty"` // file:line, or the service or node concerned
 	// Diagnostics is rendered text, one per problem, when Code is CodeInvalidModel.
 	Diagnostics []string `json:"diagnostics,omitempty"`
+	// NotLeader says that the request was passed on to a node that no longer leads, and was not begun there.
+	NotLeader bool `json:"not_leader,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }

@@ -14,8 +14,16 @@ import (
 
 const leaderPause = 50 * time.Millisecond
 
-// errNotLeader says that a call was not begun. Its text is part of the protocol.
-var errNotLeader = &api.Error{Code: api.CodeNoQuorum, Message: "the leader has just changed"}
+// notLeaderText stands for api.Error.NotLeader in releases before State version 17. They send it, and look for it.
+const notLeaderText = "the leader has just changed"
+
+// errNotLeader says that a call was not begun.
+var errNotLeader = &api.Error{Code: api.CodeNoQuorum, NotLeader: true, Message: notLeaderText}
+
+// isNotLeader recognises the errNotLeader of any release.
+func isNotLeader(refusal *api.Error) bool {
+	return refusal.NotLeader || refusal.Message == notLeaderText
+}
 
 // Raft finds the leader: see raftfsm.Node.
 type Raft interface {
@@ -78,7 +86,7 @@ func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, her
 	case err == nil, errors.Is(err, peer.ErrNoRoute):
 		return answer, false, err
 	case errors.As(err, &refusal):
-		repeatable = repeatable || refusal.Message == errNotLeader.Message
+		repeatable = repeatable || isNotLeader(refusal)
 		return answer, repeatable && refusal.Code == api.CodeNoQuorum, err
 	case !repeatable:
 		return answer, false, &api.Error{Code: api.CodeNoQuorum, Message: "the leader's answer was lost: " + err.Error(),

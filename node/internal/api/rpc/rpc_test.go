@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -34,6 +35,9 @@ func (follower) WithLeader(ctx context.Context, f func(context.Context, string) 
 }
 
 func asError(err error) *api.Error {
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e
+	}
 	return &api.Error{Code: cmp.Or(api.CodeOf(err), api.CodeFailed), Message: err.Error()}
 }
 
@@ -62,6 +66,10 @@ func TestOnlyIdempotentCallsArriveTwice(t *testing.T) {
 	answers := func(http.ResponseWriter) {}
 	hangsUp := func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
 	deposed := func(w http.ResponseWriter) { refuse(w, peer.ErrNoLeader) }
+	byCode := func(w http.ResponseWriter) { refuse(w, &api.Error{Code: api.CodeNoQuorum, NotLeader: true}) }
+	byText := func(w http.ResponseWriter) {
+		refuse(w, &api.Error{Code: api.CodeNoQuorum, Message: "the leader has just changed"})
+	}
 	denies := func(w http.ResponseWriter) { refuse(w, &api.Error{Code: api.CodeDenied}) }
 	for name, tc := range map[string]struct {
 		idempotent, patiently bool
@@ -72,6 +80,8 @@ func TestOnlyIdempotentCallsArriveTwice(t *testing.T) {
 	}{
 		"unsent":                  {failedDials: 2, first: answers, arrivals: 1, succeeds: true},
 		"not begun":               {first: func(w http.ResponseWriter) { refuse(w, errNotLeader) }, arrivals: 2, succeeds: true},
+		"not begun, other words":  {first: byCode, arrivals: 2, succeeds: true},
+		"not begun, old release":  {first: byText, arrivals: 2, succeeds: true},
 		"lost answer":             {first: hangsUp, arrivals: 1},
 		"deposed":                 {first: deposed, arrivals: 1},
 		"idempotent, lost answer": {idempotent: true, first: hangsUp, arrivals: 2, succeeds: true},
