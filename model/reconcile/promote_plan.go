@@ -9,12 +9,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// AwaitsComparison begins the Failure of a primary that does not open before a replica has answered.
+// AwaitsComparison is the Failure of state.PrimaryCompares. Before Version 17 it stood for that code, so it never changes.
 const AwaitsComparison = "after its crash it waits to compare its data with a replica's"
 
 // WaitsForAReplica reports whether a primary could start, but does not while a replica has or may have more.
 func WaitsForAReplica(all state.Replication) bool {
-	return all.Behind || strings.HasPrefix(all.Failure, AwaitsComparison)
+	return all.Behind || causeOfFailure(all) == state.PrimaryCompares
+}
+
+// causeOfFailure also decodes the reports that have no code.
+func causeOfFailure(all state.Replication) state.PrimaryCause {
+	switch {
+	case all.Failure == "":
+		return ""
+	case all.Cause != "":
+		return all.Cause
+	case strings.HasPrefix(all.Failure, AwaitsComparison):
+		return state.PrimaryCompares
+	}
+	return state.PrimaryFaulty
 }
 
 // Nominee returns the node whose data a person is offered although they may lack commits; "" if a node that is up has all commits,

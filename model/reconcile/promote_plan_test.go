@@ -129,3 +129,19 @@ func TestTakeOverPassesOverADamagedReplica(t *testing.T) {
 		}
 	}
 }
+
+func TestCodeOfAFailureGoesBeforeItsText(t *testing.T) {
+	t.Parallel()
+	const released = "after its crash it waits to compare its data with a replica's"
+	c := modeltest.NewReplicated(t, "replicas = 1")
+	for _, k := range []struct {
+		cause state.PrimaryCause
+		text  string
+		waits bool
+	}{{state.PrimaryCompares, "other words", true}, {"", "it fails", false}, {state.PrimaryFaulty, released, false}, {"", released, true}, {"", "", false}} {
+		c.Must(state.ReportPrimary{Component: modeltest.Server, Node: primaryID, Epoch: c.S.Custody.At(modeltest.Server).Epoch, Cause: k.cause, Failure: k.text})
+		if got := reconcile.WaitsForAReplica(c.S.Replication.At(modeltest.Server)); got != k.waits {
+			t.Errorf("%+v: %t", k, got)
+		}
+	}
+}

@@ -51,6 +51,16 @@ func ReplicaMarks(s *state.State, component, self string, streams map[string]Str
 	return cmds
 }
 
+// ShouldCatchUp reports whether a replica is of no use yet, although its primary serves. Only then may what keeps it from
+// streaming count against it: a fault of the primary must not cost that its successor.
+func ShouldCatchUp(s *state.State, component, node string) bool {
+	all := s.Replication.At(component)
+	replica, _ := all.Replica(node)
+	server, _ := ReplicatedServer(s, component)
+	serves := server.Node == all.Primary && server.Phase == state.Active && all.Failure == "" && s.Nodes.At(all.Primary).Away == 0
+	return serves && replica.Status == state.Async && !replica.Whole && !replica.Unproven
+}
+
 // awaitsLease reports whether the primary still runs without a lease, as it does while it has no replica. A replica that counted
 // as Sync meanwhile could not be promoted.
 func awaitsLease(s *state.State, component, self string) bool {

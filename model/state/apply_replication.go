@@ -227,6 +227,7 @@ func (t *tx) followCustody() {
 		now.Forks, now.Suspects, now.Volume = all.Forks && now.Promoting, all.Suspects, all.Volume
 		if !changed {
 			now.Failure, now.Behind, now.Deposed = all.Failure, all.Behind, all.Deposed
+			now.Cause = all.Cause
 		}
 		sameHistory := now.Promoting && held.Timeline == all.Timeline
 		for _, replica := range all.Replicas {

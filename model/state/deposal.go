@@ -13,7 +13,18 @@ type ReportPrimary struct {
 	Failure   string `cbor:"4,keyasint,omitempty"` // why it cannot commit; "" = it can
 	// Ahead names a replica that has WAL which the stopped primary has lost.
 	Ahead string `cbor:"5,keyasint,omitempty"`
+	// Cause is the code of Failure. Since Version 17.
+	Cause PrimaryCause `cbor:"6,keyasint,omitempty" json:",omitempty"`
 }
+
+// PrimaryCause says why a primary cannot commit. Decisions read it, and people the text beside it.
+type PrimaryCause string
+
+// Causes.
+const (
+	PrimaryFaulty   PrimaryCause = "faulty"   // its server or its disk has failed
+	PrimaryCompares PrimaryCause = "compares" // it does not open before a replica has answered
+)
 
 // Depose sets Replication.Deposed.
 type Depose struct {
@@ -63,7 +74,11 @@ func (t *tx) reportPrimary(c ReportPrimary) Result {
 	case all.Behind && c.Failure == "", c.Ahead != "" && (!named || c.Failure == ""):
 		return refuse(ErrInvalid, "a primary that is behind a replica has a failure")
 	}
-	if all.Failure = cut(c.Failure, maxFailure); c.Ahead == "" {
+	all.Failure = cut(c.Failure, maxFailure)
+	if t.s.Version >= CopiesVersion {
+		all.Cause = PrimaryCause(cut(string(c.Cause), MaxNameLength))
+	}
+	if c.Ahead == "" {
 		t.s.Replication = t.s.Replication.Set(c.Component, all)
 		return Result{}
 	}

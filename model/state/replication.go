@@ -52,6 +52,8 @@ type Replication struct {
 	Forks bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
 	// Failure says why the primary cannot commit, although its node is up; "" = nothing is known.
 	Failure string `cbor:"11,keyasint,omitempty" json:",omitempty"`
+	// Cause is the code of Failure; "" if that was reported before Version 17.
+	Cause PrimaryCause `cbor:"20,keyasint,omitempty" json:",omitempty"`
 	// Behind says that the primary has lost WAL that a replica has. It does not start again.
 	Behind bool `cbor:"12,keyasint,omitempty" json:",omitempty"`
 	// Deposed says that the primary can give up no replica, and that one may take its place at once.

@@ -197,7 +197,7 @@ func (f *fake) Follow(_ context.Context, up engine.Upstream) (int, error) {
 }
 
 func (f *fake) Replay(context.Context) (engine.Replay, error) {
-	return engine.Replay{Streaming: f.streaming, Position: f.flushed}, f.read("replay")
+	return engine.Replay{Streaming: f.streaming, Starved: !f.streaming, Position: f.flushed}, f.read("replay")
 }
 
 func (f *fake) Diagnose(context.Context, engine.Offer, engine.Symptoms, *engine.Progress) engine.Diagnosis {

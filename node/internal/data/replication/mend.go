@@ -21,7 +21,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 		r.trouble.progress.Since = time.Now()
 	}
 	if err != nil {
-		return transient{err}
+		return transient{fmt.Errorf("%s does not let it stream: %w", s.NodeName(r.task.primary), err)}
 	}
 	if err := standby.Accept(offer); err != nil {
 		return err
@@ -39,14 +39,18 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 	case d.Remedy == engine.Follow && seen.Replay.Streaming:
 		r.problem = ""
 		return nil
-	case d.Remedy == engine.Follow:
+	case d.Remedy == engine.Follow && seen.Replay.Starved:
+		up := r.upstream(s)
+		return transient{fmt.Errorf("its standby gets no stream from %s, at %s port %d: check the firewalls, and its log", s.NodeName(r.task.primary), up.Host, up.Port)}
+	case d.Remedy == engine.Follow: // it replays what it has
+		r.trouble.holdup = holdup{}
 		return nil
 	case d.Unreadable != nil && r.trouble.misreads < maxFailures: // one failed read is no proof of damage
 		return transient{d.Unreadable}
 	case d.Remedy == engine.Rewind && !r.trouble.checkpointed:
 		// A rewind reads the primary's timeline from its last checkpoint. That may drop WAL, so the next offer decides.
 		if _, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askCheckpoint, Component: r.component}); err != nil {
-			return transient{err}
+			return transient{fmt.Errorf("the primary writes no checkpoint for a rewind: %w", err)}
 		}
 		r.trouble.checkpointed = true
 		return nil
@@ -100,7 +104,7 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby engine.Se
 			return err
 		}
 		if err := r.cfg.Entrust(ctx, r.component); err != nil {
-			return transient{err}
+			return transient{fmt.Errorf("its node does not get the key of the snapshots: %w", err)}
 		}
 	}
 	if err := r.withdraw(ctx, s); err != nil {
@@ -138,7 +142,7 @@ func worthOf(d engine.Diagnosis) Worth {
 func (r *replica) checkRoom(ctx context.Context, standby engine.Server) error {
 	a, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askSize, Component: r.component})
 	if err != nil {
-		return transient{err}
+		return transient{fmt.Errorf("the primary does not tell its size: %w", err)}
 	}
 	if err := r.stop(ctx); err != nil { // an earlier agent's copy may still be written
 		return err
@@ -154,7 +158,13 @@ func (r *replica) checkRoom(ctx context.Context, standby engine.Server) error {
 }
 
 func (r *replica) copy(ctx context.Context, s *state.State, standby engine.Server, lineage string, d engine.Diagnosis) error {
-	progress := func(done, total int64) { r.locked(func() { r.clone = Clone{r.component, done, total} }) }
+	progress := func(done, total int64) {
+		r.locked(func() { r.clone = Clone{r.component, done, total} })
+		if done > 0 && r.trouble.holdup != (holdup{}) { // else a long copy would count as failing
+			r.trouble.holdup = holdup{}
+			r.report(ctx)
+		}
+	}
 	defer progress(0, 0)
 	kind, did, work := api.EventClone, "cloned", standby.Clone
 	if d.Remedy == engine.Rewind {

@@ -66,9 +66,11 @@ func (m *Manager) compare(ctx context.Context, component string, server engine.S
 			return own.Timeline, nil
 		case opening == reconcile.StandBack:
 			failure := fmt.Sprintf("its disk has lost WAL that the replica on %s has", s.NodeName(ahead))
-			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, component, failure, ahead))
-		case time.Since(began) > reconcile.ComparePatience && all.Failure == "":
-			_ = m.reportPrimary(ctx, s, component, reconcile.AwaitsComparison, "") // each round tries
+			report := state.ReportPrimary{Component: component, Cause: state.PrimaryFaulty, Failure: failure, Ahead: ahead}
+			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, report))
+		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):
+			report := state.ReportPrimary{Component: component, Cause: state.PrimaryCompares, Failure: reconcile.AwaitsComparison}
+			_ = m.reportPrimary(ctx, s, report) // each round tries
 		}
 	}
 	return 0, ctx.Err()

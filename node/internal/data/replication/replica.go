@@ -52,6 +52,7 @@ type trouble struct {
 	checkpointed     bool // the primary, for a rewind
 	misreads         int  // passes in a row that could not read the data
 	progress         engine.Progress
+	holdup           holdup
 }
 
 // task is what State asks of a replica's node. A pass ends when it changes.
@@ -105,26 +106,29 @@ func (r *replica) pass(ctx context.Context) (over bool) {
 		return false
 	case errors.As(err, &transient{}):
 		r.cfg.Log.Debug("keeping a replica", "server", r.component, "err", err)
+		r.noteHoldup(s, err)
 	case err != nil:
-		r.complain(err)
+		r.problem = r.complaint(r.problem, err)
 	}
 	r.report(ctx)
 	return false
 }
 
-// complain keeps the first words for a problem. Figures in later ones would cost a log entry each.
-func (r *replica) complain(err error) {
+// complaint keeps the first words for a problem. Figures in later ones would cost a log entry each.
+func (r *replica) complaint(was string, err error) string {
 	text := fmt.Sprintf("%.500s", strings.ToValidUTF8(err.Error(), "?"))
-	if topic, _, _ := strings.Cut(text, ":"); !strings.HasPrefix(r.problem, topic) {
-		r.problem = text
-		r.cfg.Log.Warn("keeping a replica", "server", r.component, "err", err)
+	if topic, _, _ := strings.Cut(text, ":"); strings.HasPrefix(was, topic) {
+		return was
 	}
+	r.cfg.Log.Warn("keeping a replica", "server", r.component, "err", err)
+	return text
 }
 
 func (r *replica) report(ctx context.Context) {
 	me, named := r.cfg.Cluster.State().Replication.At(r.component).Replica(r.cfg.Node)
-	if named && (me.Port != r.port || me.Problem != r.problem) && !r.cfg.Offline() {
-		_ = r.propose(ctx, state.ReportReplica{Component: r.component, Node: r.cfg.Node, Port: r.port, Problem: r.problem}) // each pass tries
+	problem := cmp.Or(r.problem, r.trouble.holdup.problem)
+	if named && (me.Port != r.port || me.Problem != problem) && !r.cfg.Offline() {
+		_ = r.propose(ctx, state.ReportReplica{Component: r.component, Node: r.cfg.Node, Port: r.port, Problem: problem}) // each pass tries
 	}
 }
 
@@ -217,6 +221,7 @@ func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Ser
 
 // streams notes that the standby has a connection. It reports whether the primary agrees that all is well.
 func (r *replica) streams(ctx context.Context, s *state.State, standby engine.Server) bool {
+	r.trouble.holdup = holdup{}
 	var slotless bool
 	if r.locked(func() { slotless, r.unanswered = r.slotless, time.Time{} }); !slotless && r.due.IsZero() {
 		slotless = withSenders(ctx, standby, engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Unreserve(ctx) }) == nil

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -82,6 +83,43 @@ func TestOnlyRepeatedMisreadsLeadToAClone(t *testing.T) {
 	}
 	if got := s.n2.pass(); !strings.HasSuffix(got, "must-save clone") {
 		t.Errorf("damaged data: %s", got)
+	}
+}
+
+func TestReplicaSaysWhyItDoesNotStream(t *testing.T) {
+	t.Parallel()
+	cloneFailsAt := func(step string) func(*site) {
+		return func(s *site) {
+			s.n2.diagnosis.Remedy = engine.Clone
+			s.n2.failing = []string{step}
+		}
+	}
+	for name, c := range map[string]struct {
+		arrange func(*site)
+		want    string
+	}{
+		"no offer":          {cloneFailsAt("ask-offer"), "n1 does not let it stream"},
+		"no size":           {cloneFailsAt("ask-size"), "the primary does not tell its size"},
+		"no key":            {cloneFailsAt("entrust"), "its node does not get the key of the snapshots"},
+		"no connection":     {func(*site) {}, "its standby gets no stream from n1"},
+		"the primary fails": {func(s *site) { s.FailPrimary("") }, ""},
+		"a successor":       {func(s *site) { s.Sync("n2") }, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			check := func(when, want string) {
+				s.n2.pass()
+				if got := s.record().Replicas[0].Problem; !strings.HasPrefix(got, want) || (got == "") != (want == "") {
+					t.Errorf("%s, %s: %q, want %q", name, when, got, want)
+				}
+			}
+			c.arrange(s)
+			check("at first", "")
+			time.Sleep(holdupPatience + time.Second)
+			check("later", c.want)
+			s.n2.streaming = true
+			check("once it streams", "")
+		})
 	}
 }
 

@@ -41,10 +41,10 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 				m.cfg.Log.Info("no checkpoint ahead of a switchover", "server", component, "err", err) // that only lengthens the pause
 			}
 			return ctx.Err()
-		case me.Problem != "":
-			return errors.New(me.Problem)
 		case !unanswered.IsZero() && time.Since(unanswered) > primaryPatience:
 			return nil
+		case me.Problem != "":
+			return errors.New(me.Problem)
 		}
 	}
 	return ctx.Err()
@@ -96,7 +96,7 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 			return to, false
 		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
 			if all.Failure == "" {
-				_ = m.reportPrimary(ctx, s, r.CustodyKey(), "it was not shut down cleanly", "") // each round tries
+				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was not shut down cleanly"}) // each round tries
 			}
 		case !keepsData || !named && !s.Nodes.At(target).Down:
 			return "", false

@@ -67,11 +67,12 @@ func (p *primary) watch(ctx context.Context) {
 		switch failure := pulse.Failure(s.PolicyOf(p.component)); {
 		case failure != "" && all.Failure == "" && time.Since(failedAt) > reportPause:
 			failedAt = time.Now()
-			if refused := new(state.ResultError); errors.As(p.reportPrimary(ctx, s, p.component, failure, ""), &refused) {
+			err := p.reportPrimary(ctx, s, state.ReportPrimary{Component: p.component, Cause: state.PrimaryFaulty, Failure: failure})
+			if refused := new(state.ResultError); errors.As(err, &refused) {
 				return // it has been replaced
 			}
 		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
-			_ = p.reportPrimary(ctx, s, p.component, "", "") // each look tries
+			_ = p.reportPrimary(ctx, s, state.ReportPrimary{Component: p.component}) // each look tries
 		}
 	}
 }
@@ -94,10 +95,15 @@ func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 }
 
 // reportPrimary does not wait for the local State, which a failing disk holds up.
-func (m *Manager) reportPrimary(ctx context.Context, s *state.State, component, failure, ahead string) error {
+func (m *Manager) reportPrimary(ctx context.Context, s *state.State, report state.ReportPrimary) error {
+	report.Node = m.cfg.Node
+	report.Epoch = s.Custody.At(report.Component).Epoch
+	if s.Version < state.CopiesVersion {
+		report.Cause = ""
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	res, err := m.cfg.ProposeAround(ctx, state.ReportPrimary{Component: component, Node: m.cfg.Node, Epoch: s.Custody.At(component).Epoch, Failure: failure, Ahead: ahead})
+	res, err := m.cfg.ProposeAround(ctx, report)
 	if err != nil {
 		return err
 	}
