@@ -50,6 +50,7 @@ func TestKeysAfterARemoval_Long(t *testing.T) {
 		t.Errorf("remove does not tell of the key: %s", said)
 	}
 	awaitKeyProblem("recovery_key_replaced")
+	awaitOutput(t, n, "has 2 of 3 copies", "status")
 	if r := cli(t, n, "recovery-key", "--confirm", kept); r.Code != ExitUsage {
 		t.Errorf("the replaced key: %d %s", r.Code, r.Stderr)
 	}

@@ -83,6 +83,8 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		return q.find(topic{node: p.Node}, NodeDown, NodeUnreachable, NodeSick)
 	case SnapshotOverdue, PortUnanswered:
 		return q.find(topic{node: p.Node}, nodeAbsent...)
+	case CopiesMissing:
+		return q.causeOfFewHolders(p)
 	case BackupTooOld:
 		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(topic{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
 	case CertificateMissing, CertificateFailing:

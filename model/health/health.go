@@ -56,6 +56,7 @@ const (
 	SnapshotBad          Code = "snapshot_bad"
 	SnapshotUntried      Code = "snapshot_untried"
 	SnapshotUnverifiable Code = "snapshot_unverifiable"
+	CopiesMissing        Code = "copies_missing"
 
 	BackupFailing      Code = "backup_failing"
 	BackupTooOld       Code = "backup_too_old"
@@ -114,7 +115,7 @@ var severities = map[Code]Severity{
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
 	DataLost: Critical, WritesLost: Warning,
-	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
+	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info, CopiesMissing: Warning,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	HTTPSFailing: Warning, CertificateExpiring: Warning,

@@ -18,9 +18,9 @@ var displacedBy = map[Code][]Code{
 	SnapshotFailing:    {SnapshotOverdue},
 	SnapshotUntried:    {SnapshotBad},
 	BackupFailing:      {RemoteReadOnly},
-	ReplicasMissing:    {Unprotected, WritesBlocked, ServiceUnavailable, ServiceWaiting},
-	Unprotected:        {WritesBlocked, ServiceUnavailable, ServiceWaiting},
-	WritesBlocked:      {ServiceUnavailable, ServiceWaiting},
+	ReplicasMissing:    {Unprotected, WritesBlocked, PrimaryFailing, ServiceUnavailable, ServiceWaiting},
+	Unprotected:        {WritesBlocked, PrimaryFailing, ServiceUnavailable, ServiceWaiting},
+	WritesBlocked:      {PrimaryFailing, ServiceUnavailable, ServiceWaiting},
 	DrillOverdue:       {DrillUntried},
 
 	CertificateExpiring: {CertificateExpired},

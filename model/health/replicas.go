@@ -57,7 +57,11 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 
 // checkReplicas examines the server of which r is the wanted instance.
 func (e *examination) checkReplicas(r *state.Instance) {
-	if !r.Replicates || r.Obsolete || r.Halted != "" {
+	if !r.Replicates || r.Obsolete {
+		return
+	}
+	if r.Halted != "" {
+		e.checkStoppedServer(r)
 		return
 	}
 	all, wanted := e.s.Replication.At(r.CustodyKey()), e.s.PolicyOf(r.CustodyKey()).Replicas
@@ -93,6 +97,22 @@ func (e *examination) checkReplicas(r *state.Instance) {
 			e.checkProtection(primary, all)
 		}
 	}
+}
+
+// checkStoppedServer reports missing replicas of a server that a person has stopped. No new one is filled before it runs.
+func (e *examination) checkStoppedServer(r *state.Instance) {
+	all, started := e.s.Replication.Get(r.CustodyKey())
+	wanted := e.s.PolicyOf(r.CustodyKey()).Replicas
+	ready, _ := e.replicaGaps(*r, all, wanted)
+	if !started || r.Phase.Alive() || ready >= wanted {
+		return
+	}
+	code := ReplicasMissing
+	if ready == 0 {
+		code = Unprotected
+	}
+	e.add(Problem{Code: code, System: r.System, Service: r.Service, Hint: "isonomia start " + r.Service,
+		Message: fmt.Sprintf("%s has %d of %d replicas in sync: none is made while it is stopped", r.Service, ready, wanted)})
 }
 
 // failingPrimary says why a primary that cannot commit is not replaced, with the command that does it.
@@ -133,9 +153,8 @@ func (e *examination) checkLostCommits(r *state.Instance) {
 func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	policy, lags := e.s.PolicyOf(r.CustodyKey()), e.seen.Lags[r.CustodyKey()]
 	ready, gaps := e.replicaGaps(r, all, policy.Replicas)
-	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
-	fresh := min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
-	if ready >= policy.Replicas || fresh && !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected }) {
+	areOnTheirWay := e.wasJustAskedFor(r) && !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected })
+	if ready >= policy.Replicas || areOnTheirWay {
 		return
 	}
 	confirms := func(node string) bool { // a standby outlives its agent
@@ -153,6 +172,14 @@ func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	}
 	p.Message = withReason(p.Message, reasons(gaps))
 	e.add(p)
+}
+
+// wasJustAskedFor reports whether a primary has just been deployed, started or moved. A failover excuses nothing.
+func (e *examination) wasJustAskedFor(r state.Instance) bool {
+	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
+	g, _ := e.s.Generation(r.System, r.First)
+	hasFailedOver := g.Intent == in.Number && e.repairs(r.System, r.First)
+	return !hasFailedOver && min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
 }
 
 // replicaGaps counts the replicas that could be promoted, and explains the others.

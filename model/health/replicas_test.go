@@ -17,6 +17,11 @@ func TestReplicaProblems(t *testing.T) {
 	const one, strict = "replicas = 1", "replicas = 1\nstrict = true"
 	later := func(s *scene) { s.seen.Now = s.seen.Now.Add(time.Hour) }
 	syncedUntil := func(down string) func(*scene) { return func(s *scene) { s.Sync("n2"); s.Down(down) } }
+	stop := func(s *scene) {
+		r := s.Instance("pg")
+		r.Halted, r.Phase = "ann", state.Stopped
+		s.S.Instances = s.S.Instances.Set(r.Key, r)
+	}
 	for name, k := range map[string]struct {
 		model  string
 		happen func(*scene)
@@ -30,6 +35,15 @@ func TestReplicaProblems(t *testing.T) {
 		"few nodes":     {"replicas = 3", func(s *scene) { s.Sync("n2"); s.Sync("n3") }, "replicas_missing: it needs 4 nodes, and the cluster has 3"},
 		"replica dead":  {one, syncedUntil("n2"), "unprotected: n2 is down"},
 		"strict":        {strict, syncedUntil("n2"), "writes_blocked: n2 is down"},
+		"strict, just failed over": {strict, func(s *scene) {
+			s.Sync("n2")
+			s.Fenced("n1")
+			s.Must(state.RemoveNode{ID: "id-n1"})
+			s.repair()
+			s.Decide()
+		}, "writes_blocked: on n3 it is not in sync yet"},
+		"stopped":               {strict, func(s *scene) { s.Sync("n2"); stop(s) }, ""},
+		"stopped, replica dead": {strict, func(s *scene) { s.Sync("n2"); stop(s); s.Down("n2") }, "unprotected: none is made while it is stopped"},
 		"only its agent dead": {strict, func(s *scene) {
 			syncedUntil("n2")(s)
 			s.seen.Lags = map[string]Lags{modeltest.Server: {"id-n2": {Streaming: true}}}

@@ -19,6 +19,7 @@ func (e *examination) checkSnapshots(r *state.Instance) {
 		return
 	}
 	e.checkDrills(r.InstanceSpec)
+	e.checkHolders(r)
 	for _, p := range []Problem{e.scheduleProblem(*r), e.verificationProblem(*r), e.archiveProblem(*r)} {
 		if p.Code != "" {
 			p.System, p.Service, p.Node = r.System, r.Service, e.s.NodeName(r.Node)

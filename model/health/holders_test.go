@@ -1,0 +1,68 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestCopiesMissing(t *testing.T) {
+	t.Parallel()
+	type steps = []func(*modeltest.Cluster)
+	now := modeltest.Epoch.Add(time.Hour)
+	var last state.Snapshot
+	taken := func(ago time.Duration, size int64) func(*modeltest.Cluster) {
+		return func(c *modeltest.Cluster) {
+			last = c.AddSnapshot("db", state.Snapshot{ID: fmt.Sprint(c.Index), At: now.Add(-ago), Size: size})
+		}
+	}
+	old, young := taken(10*time.Minute, 1), taken(time.Second, 1)
+	copied := func(c *modeltest.Cluster) {
+		c.Must(state.HoldSnapshots{Node: "id-n2", Items: []state.HeldSnapshot{{Key: last.Key(), ID: last.ID}}})
+	}
+	down := func(c *modeltest.Cluster) { c.Fenced("n2") }
+	removed := func(c *modeltest.Cluster) { c.Must(state.RemoveNode{ID: "id-n2"}) }
+	full := func(c *modeltest.Cluster) {
+		c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.Sick = "full"; return n }, "id-n2")
+	}
+	const few, unfetched = "the cluster has too few nodes; add one, or lower copies", "warning: n2 has not fetched it"
+	for name, k := range map[string]struct {
+		nodes int
+		steps steps
+		want  string
+	}{
+		"no snapshot":        {2, nil, ""},
+		"being copied":       {2, steps{old, copied, young}, ""},
+		"large":              {2, steps{taken(10*time.Minute, 10<<30)}, ""},
+		"mended":             {2, steps{old, young, copied}, ""},
+		"never copied":       {2, steps{old, young}, unfetched},
+		"many missed":        {2, steps{old, copied, young, young, young, young, young}, unfetched},
+		"holder down":        {2, steps{old, copied, down}, ""},
+		"taken while down":   {2, steps{down, old}, "warning: n2 is down"},
+		"full disk":          {2, steps{full, young}, "warning: n2 takes none (full)"},
+		"another has room":   {3, steps{full, young}, ""},
+		"holder removed":     {2, steps{old, copied, down, removed}, "warning: " + few},
+		"a site of one node": {1, steps{old}, "info: " + few},
+	} {
+		c := modeltest.NewCluster(t, k.nodes)
+		c.Upgrade()
+		c.Run(modeltest.Service("db", "state { copies = 2 }") + modeltest.Pin(`db = ["n1"]`))
+		for _, step := range k.steps {
+			step(c)
+		}
+		got := ""
+		for _, p := range Problems(c.S, Observations{Now: now, Leader: "id-n1", Systems: map[string]Wanted{"default": {}}}) {
+			if _, why, _ := strings.Cut(p.Message, ": "); p.Code == CopiesMissing {
+				got += string(p.Severity) + ": " + why
+			}
+		}
+		if got != k.want {
+			t.Errorf("%s: %q, want %q", name, got, k.want)
+		}
+	}
+}
