@@ -28,7 +28,7 @@ service "slow" {
 service "migrate" {
   type       = "job"
   depends_on = ["db", "slow"]
-  run { command = ["true"] }
+  run { command = ["echo", "migrated"] }
 }
 distribution { pin = { db = ["n2", "n3"], slow = ["n1"], migrate = ["n1"] } }`, version)}, nil)
 }
@@ -45,30 +45,28 @@ func startHeldJob(t *testing.T) (c *Cluster, generation uint64, ofDatabase *Node
 	return c, status.Generation, c.NodeNamed(status.Instances[db].Node)
 }
 
-func TestFailoverBeforeAJobEndsTheDeployment_Long(t *testing.T) {
+func TestJobOfADeploymentOutlivesAFailover_Long(t *testing.T) {
 	c, generation, ofDatabase := startHeldJob(t)
 	n := c.Node(0)
 	deployed(t, n.DeployDir(heldJobModel(t, "2"), "--no-wait"))
 	ofDatabase.PowerOff()
-	awaitOutput(t, n, "migrate did not run", "history")
+	awaitOutput(t, n, ofDatabase.Name+" is down", "history")
 	deployed(t, n.Exec(t.Context(), "/bin/rm", "/run/cold"))
 	c.AwaitSettled(smokeTimeout, generation+2)
-	says(t, cli(t, n, "history"), 0, "rolled back")
-	deployed(t, cli(t, n, "exec", "db", "--", "true"))
+	says(t, cli(t, n, "exec", "slow", "--", "env"), 0, "VERSION=2")
 }
 
-func TestFailoverBeforeAJobEndsAManualRun_Long(t *testing.T) {
+func TestManualRunOutlivesAFailover_Long(t *testing.T) {
 	c, generation, ofDatabase := startHeldJob(t)
 	n := c.Node(0)
 	deployed(t, cli(t, n, "restart", "--no-wait", "slow"))
 	awaitOutput(t, n, "starting", "status")
 	ended := make(chan Result, 1)
-	go func() { ended <- cli(t, n, "run", "migrate") }()
+	go func() { ended <- cli(t, n, "run", "migrate", "--", "by hand") }()
 	awaitOutput(t, n, "run migrate", "history")
 	ofDatabase.PowerOff()
-	says(t, <-ended, ExitFailed, "the run of migrate was cut off", "isonomia history")
-	says(t, cli(t, n, "history"), 0, "migrate did not run")
+	awaitOutput(t, n, ofDatabase.Name+" is down", "history")
 	deployed(t, n.Exec(t.Context(), "/bin/rm", "/run/cold"))
 	c.AwaitSettled(smokeTimeout, generation+2)
-	deployed(t, cli(t, n, "run", "migrate"))
+	says(t, <-ended, 0, "migrated by hand")
 }

@@ -35,36 +35,83 @@ func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 	return in.Run()
 }
 
-// settleJob handles a job that this composition does not run: it keeps or drops its existing instances. It reports whether s is such a job.
+// settleJob handles a job that this composition does not run: it keeps, renews or drops its existing instances. It reports whether s is such a job.
 func (c *composer) settleJob(s *config.Service) bool {
 	if s.Type != types.Job || c.in.Jobs == JobsRun || c.in.Restart.names(s.Name) {
 		return false
 	}
+	placed := c.where[s.Name]
 	c.where[s.Name] = nil
+	keep := func(r *state.InstanceSpec) {
+		c.instances[s.Name][r.Slot()] = r
+		c.where[s.Name] = append(c.where[s.Name], r.Node)
+	}
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
-		isCurrentJob := old.Job && !old.Obsolete
-		mayStay := old.Phase == state.Done || c.in.Adapt && !isAbandonedRun(c.in.State, old)
-		if c.in.Jobs == JobsStay && isCurrentJob && mayStay {
-			c.instances[s.Name][old.Slot()] = &old.InstanceSpec
-			c.where[s.Name] = append(c.where[s.Name], old.Node)
+		if c.in.Jobs != JobsStay || !old.Job || old.Obsolete {
+			continue
+		}
+		goesOn := c.in.Adapt && !isAbandonedRun(c.in.State, old)
+		if node := c.nodeForOrphan(s, old, placed); node != "" {
+			c.restarts[state.Slot{Service: s.Name, Node: node}] = old.Spec.Restarted // it is the same run
+			keep(c.resolveInstance(s, node, 0))
+		} else if old.Phase == state.Done || goesOn {
+			keep(&old.InstanceSpec)
 		}
 	}
 	return true
 }
 
-// IsOrphanedJob reports whether a job can never start. An adaptation leaves jobs as they are, so that none runs twice;
-// one that has yet to begin then waits for a dependency at the place that it has left.
+// nodeForOrphan returns on which of the placed nodes a job is composed anew; "" if it is not orphaned, or can run on none.
+func (c *composer) nodeForOrphan(s *config.Service, old state.Instance, placed []string) string {
+	if !c.in.Adapt || c.in.State.Version < state.CopiesVersion || !IsOrphanedJob(c.in.State, old) {
+		return ""
+	}
+	for _, target := range s.DependsOn {
+		if len(c.where[target]) == 0 {
+			return ""
+		}
+	}
+	placed = slices.DeleteFunc(slices.Clone(placed), func(id string) bool { return c.in.State.Nodes.At(id).Down })
+	if slices.Contains(placed, old.Node) {
+		return old.Node
+	}
+	for _, id := range placed {
+		if c.current(s.Name, id) == nil && !slices.Contains(c.where[s.Name], id) {
+			return id
+		}
+	}
+	return ""
+}
+
+// IsOrphanedJob reports whether a job has not begun, and cannot as it is: its node is lost, or it waits for a dependency at the
+// place that this has left. An adaptation leaves all other jobs as they are, so that none runs twice.
 func IsOrphanedJob(s *state.State, r state.Instance) bool {
 	isGone := func(on string) bool {
 		dependency, ok := s.Dependency(on)
 		return !ok || dependency.Obsolete && !dependency.Phase.Alive()
 	}
-	return r.Job && !r.Obsolete && r.Phase == state.Prepared && slices.ContainsFunc(r.DependsOn, isGone)
+	switch {
+	case !r.Job || r.Obsolete:
+		return false
+	case r.Phase == state.Lost:
+		return s.Version >= state.CopiesVersion && !awaitsPromotion(s, r)
+	}
+	return r.Phase == state.Prepared && slices.ContainsFunc(r.DependsOn, isGone)
 }
 
-// DescribeOrphanedJob says what became of such a job.
+// awaitsPromotion reports whether a database of a lost job is about to fail over from its node. The job may have to go with it.
+func awaitsPromotion(s *state.State, r state.Instance) bool {
+	isUp := func(id string) bool { return !s.Nodes.At(id).Down }
+	return slices.ContainsFunc(r.DependsOn, func(on string) bool {
+		dependency, _ := s.Dependency(on)
+		all := s.Replication.At(dependency.DataKey())
+		return all.Primary == r.Node && s.PolicyOf(dependency.DataKey()).FailsOver() && slices.ContainsFunc(all.Nodes(state.Sync), isUp)
+	})
+}
+
+// DescribeOrphanedJob says what became of such a job if no node could run it.
 func DescribeOrphanedJob(service string) string {
-	return service + " did not run, because a service that it needs left its node first"
+	return service + " did not run, because it or a service that it needs lost its node first"
 }
 
 // isAbandonedRun reports whether an orphaned job may be dropped. That of a deployment may not: services would start without it.

@@ -317,8 +317,8 @@ func (d *decision) system(name string) {
 	case d.stranded(sys, in):
 	case d.lostItsConversion(sys, in):
 	case d.lostItsSource(sys, in):
-	case d.awaitsOrphanedJob(sys, in):
 	case d.adapt(sys, in):
+	case d.awaitsOrphanedJob(sys, in):
 	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
 	}

@@ -5,13 +5,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// orphanedJobs returns the services whose jobs can never start.
+// orphanedJobs returns the services whose jobs cannot start as they are.
 func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []string) {
-	g, _ := d.s.Generation(sys.Name, sys.Generation)
-	if neverAdapted := g.Kind == in.Kind; neverAdapted || in.Outcome.Final() {
+	if in.Outcome.Final() {
 		return nil
 	}
-	for _, r := range d.s.InstancesIn(sys.Name, state.Prepared) {
+	waiting := d.s.InstancesIn(sys.Name, state.Lost)
+	g, _ := d.s.Generation(sys.Name, sys.Generation)
+	if wasAdapted := g.Kind != in.Kind; wasAdapted {
+		waiting = append(waiting, d.s.InstancesIn(sys.Name, state.Prepared)...)
+	}
+	for _, r := range waiting {
 		if plan.IsOrphanedJob(d.s, r) {
 			services = append(services, r.Service)
 		}
@@ -19,7 +23,7 @@ func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []s
 	return services
 }
 
-// awaitsOrphanedJob rolls a deployment back if one of its jobs can never start. A manual run is dropped by adapt.
+// awaitsOrphanedJob rolls a deployment back if adapt has found no node for one of its jobs. A manual run is dropped by adapt.
 func (d *decision) awaitsOrphanedJob(sys state.System, in state.Intent) bool {
 	orphans := d.orphanedJobs(sys, in)
 	if len(orphans) == 0 || !mayRollBack(sys, in) {

@@ -1,6 +1,8 @@
 package reconcile_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,77 +13,156 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-var withMigration = modeltest.CarriedDatabase("replicas = 1") + `service "migrate" {
+// jobSite has a primary on n1, its replica on n2, and a job that has run.
+type jobSite struct {
+	*modeltest.Cluster
+	t     *testing.T
+	model string
+}
+
+// newJobSite puts the job on the first of its nodes.
+func newJobSite(t *testing.T, more string, nodes ...string) jobSite {
+	model := func(nodes []string) string {
+		return modeltest.CarriedDatabase("replicas = 1") + `service "migrate" {
   type       = "job"
   depends_on = ["db"]
-  before     = ["web"]
-  run { command = ["migrate"] }
+  run {
+    command = ["migrate"]
+    env     = { URL = dep.db.url }
+  }
+` + more + "\n}\n" + modeltest.Pin(fmt.Sprintf(`pg = ["n1"], web = ["n3"], migrate = ["%s"]`, strings.Join(nodes, `", "`)))
+	}
+	c := jobSite{modeltest.NewCluster(t, 3), t, model(nodes)}
+	c.Upgrade()
+	c.Announce(types.AttrPostgreSQL, "15::", "n1", "n2")
+	for _, text := range []string{model(nodes[:1]), c.model} {
+		c.deploy(text)
+		c.finish()
+	}
+	c.Sync("n2")
+	c.Decide()
+	return c
 }
-` + modeltest.Pin(`web = ["n3"], migrate = ["n3"]`)
 
-func TestDependencyMovesBeforeAJobBegins(t *testing.T) {
+func (c jobSite) deploy(text string) {
+	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(c.t, text)}.Deployment()
+	if diags.HasErrors() {
+		c.t.Fatal(diags)
+	}
+	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: fmt.Sprint(c.Index), Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch})...)
+}
+
+func (c jobSite) update() { c.deploy(strings.Replace(c.model, `["run"]`, `["run", "2"]`, 1)) }
+
+func (c jobSite) intent() state.Intent { return c.Intent(c.S.Systems.At("default").Intent) }
+
+func (c jobSite) run() {
+	p, diags := plan.Restarting(config.ParseKnown, c.S, c.intent(), plan.Restart{Services: []string{"migrate"}, Args: []string{"--dry-run"}})
+	if diags.HasErrors() {
+		c.t.Fatal(diags)
+	}
+	c.Must(p.Commands(plan.Draft{ID: "run", Kind: state.KindRun, Intent: c.intent().Number, At: modeltest.Epoch})...)
+}
+
+func (c jobSite) failOver() {
+	c.Fenced("n1")
+	c.Decide()
+	c.Promote("n2")
+}
+
+// finish lets the leader and the nodes work, and returns the starts of the job.
+func (c jobSite) finish() (starts []state.Instance) {
+	for range 30 {
+		c.Decide()
+		for _, r := range c.S.SystemInstances("default") {
+			if r.Job && r.Phase == state.Starting {
+				starts = append(starts, r)
+			}
+			c.Advance(r)
+		}
+	}
+	return starts
+}
+
+func TestFaultBeforeAJobBegins(t *testing.T) {
 	t.Parallel()
-	type fault func(c *modeltest.Cluster, primary, replica string)
-	failover := func(c *modeltest.Cluster, primary, replica string) { c.Fenced(primary); c.Promote(replica) }
-	drain := func(c *modeltest.Cluster, primary, _ string) { c.Drain(primary, true) }
-	anotherDeath := func(c *modeltest.Cluster, _, replica string) { c.Fenced(replica) }
+	loses := func(node string) func(jobSite) { return func(c jobSite) { c.Fenced(node) } }
+	inAnUpgrade := func(c jobSite) {
+		c.Fenced("n1")
+		c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.StateMax = state.CopiesVersion - 1; return n }, "id-n1")
+		c.S.Version = state.CopiesVersion - 1
+		c.Promote("n2")
+	}
 	for name, test := range map[string]struct {
-		begin   func(*testing.T, *modeltest.Cluster)
-		happens fault
-		want    state.Outcome
-		runs    bool
+		nodes   string
+		happens func(jobSite)
+		starts  int
 	}{
-		"deploy, failover":      {deployWithJob, failover, state.RolledBack, false},
-		"deploy, drain":         {deployWithJob, drain, state.Settled, true},
-		"deploy, another death": {deployWithJob, anotherDeath, state.Settled, true},
-		"run, failover":         {runJob, failover, state.Settled, false},
-		"run, drain":            {runJob, drain, state.Settled, true},
-		"run, another death":    {runJob, anotherDeath, state.Settled, true},
+		"failover":               {"n3", jobSite.failOver, 1},
+		"failover of its node":   {"n1 n2", jobSite.failOver, 1},
+		"no node is left":        {"n1", jobSite.failOver, 0},
+		"failover in an upgrade": {"n3", inAnUpgrade, 0},
+		"drain":                  {"n3", func(c jobSite) { c.Drain("n1", true) }, 1},
+		"another death":          {"n3", loses("n2"), 1},
+		"death of its node":      {"n2 n3", loses("n2"), 1},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := modeltest.NewCluster(t, 3)
-			c.Upgrade()
-			c.Announce(types.AttrPostgreSQL, "15::", "n1", "n2")
-			c.Run(withMigration)
-			c.Decide()
-			primary, replica, _ := strings.Cut(c.Replicas(), ": ")
-			c.Sync(replica)
-			c.Decide()
-			test.begin(t, c)
-			intent, job := c.S.Systems.At("default").Intent, c.Instance("migrate").Key
-			test.happens(c, primary, replica)
-			for range 30 {
-				c.Decide()
-				for _, r := range c.S.SystemInstances("default") {
-					c.Advance(r)
+		for how, begin := range map[string]func(jobSite){"deploy": jobSite.update, "run": jobSite.run} {
+			t.Run(how+", "+name, func(t *testing.T) {
+				t.Parallel()
+				c := newJobSite(t, `before = ["web"]`, strings.Fields(test.nodes)...)
+				begin(c)
+				intent, asked := c.intent().Number, c.Instance("migrate")
+				test.happens(c)
+				starts, want := c.finish(), state.Settled
+				if how == "deploy" && test.starts == 0 {
+					want = state.RolledBack
 				}
-			}
-			if in, waits := c.Intent(intent), state.CanSettle(c.S, "default"); in.Outcome != test.want || waits != "" || c.Instance("web").Phase != state.Active {
-				t.Errorf("the deployment is %s (%s), and waits for %q", in.Outcome, in.Reason, waits)
-			}
-			if phase := c.S.Instances.At(job).Phase; test.runs != (phase == state.Done) {
-				t.Errorf("the job is %q", phase)
-			}
-		})
+				if in, waits := c.Intent(intent), state.CanSettle(c.S, "default"); in.Outcome != want || waits != "" || c.Instance("web").Phase != state.Active {
+					t.Errorf("the deployment is %s (%s), and waits for %q", in.Outcome, in.Reason, waits)
+				}
+				if len(starts) != test.starts {
+					t.Errorf("the job started %d times", len(starts))
+				}
+				for _, r := range starts {
+					checkSameRun(t, r, asked)
+				}
+			})
+		}
 	}
 }
 
-func deployWithJob(t *testing.T, c *modeltest.Cluster) {
+func checkSameRun(t *testing.T, r, asked state.Instance) {
 	t.Helper()
-	next := strings.Replace(withMigration, `["run"]`, `["run", "2"]`, 1)
-	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, next)}.Deployment()
-	if diags.HasErrors() {
-		t.Fatal(diags)
+	if r.Run != asked.Run || !slices.Equal(r.Args, asked.Args) {
+		t.Errorf("the run is %+v with %q, want %+v with %q", r.Run, r.Args, asked.Run, asked.Args)
 	}
-	c.Must(plan.Diff(c.S, "default", m).Commands(plan.Draft{ID: "next", Kind: state.KindDeploy, Source: modeltest.Source(next), At: modeltest.Epoch})...)
 }
 
-func runJob(t *testing.T, c *modeltest.Cluster) {
-	t.Helper()
-	p, diags := plan.Restarting(config.ParseKnown, c.S, c.Intent(1), plan.Restart{Services: []string{"migrate"}})
-	if diags.HasErrors() {
-		t.Fatal(diags)
+func TestManualRunOfAScheduledJobOutlivesAFailover(t *testing.T) {
+	t.Parallel()
+	c := newJobSite(t, `every = "1h"`, "n3")
+	c.run()
+	asked := c.Instance("migrate")
+	c.failOver()
+	c.finish()
+	if c.Instance("migrate").Key == asked.Key || !asked.Run.Open() {
+		t.Fatal("no open run was replaced")
 	}
-	c.Must(p.Commands(plan.Draft{ID: "run", Kind: state.KindRun, Intent: 1, At: modeltest.Epoch})...)
+	checkSameRun(t, c.Instance("migrate"), asked)
+}
+
+func TestLateAdaptationDoesNotRepeatAJob(t *testing.T) {
+	t.Parallel()
+	c := newJobSite(t, "", "n2", "n3")
+	c.run()
+	c.Down("n2")
+	late, _ := plan.Adaptation(c.S, c.intent())
+	c.Must(state.MarkUp{ID: "id-n2", Epoch: c.S.Nodes.At("id-n2").Epoch})
+	if starts := c.finish(); len(starts) != 1 {
+		t.Fatalf("on the node that is back, the job started %d times", len(starts))
+	}
+	results := c.Apply(late.Commands(plan.Draft{ID: "late", Kind: state.KindAdapt, Intent: c.intent().Number})...)
+	if err := results[len(results)-1].Err(); err == nil || !strings.Contains(err.Error(), "has begun") {
+		t.Errorf("the late adaptation: %v", err)
+	}
 }

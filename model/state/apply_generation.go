@@ -77,7 +77,7 @@ func (t *tx) commit(c Commit) Result {
 	if len(p.Parts) != c.Parts {
 		return refuse(ErrInvalid, "%d of %d parts arrived", len(p.Parts), c.Parts)
 	}
-	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p), ingressTaken(t.s, p)); why != "" {
+	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p), ingressTaken(t.s, p), repeatsJob(t.s, p)); why != "" {
 		t.s.Pending = t.s.Pending.Delete(c.Proposal)
 		return refuse(ErrStale, "%s", why)
 	}

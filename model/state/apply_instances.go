@@ -9,7 +9,8 @@ import (
 // runs, its node ends it. A lost exclusive instance stays until its node is fenced or removed: it may be running, and
 // must block its successors. An instance whose state must be saved stays until that is done.
 func (t *tx) setInstance(r Instance) {
-	if r.Run.Open() && (r.Phase == Lost || r.Phase == Failed) { // the run's progress is unknown, so it is not repeated
+	isCutOff := r.Phase == Lost || r.Phase == Failed
+	if r.Run.Open() && isCutOff && !outlivesItsNode(t.s, r) { // the run's progress is unknown, so it is not repeated
 		r.Run.Ended, r.Run.Reason = Failed, r.Reason
 	}
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
@@ -60,6 +61,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		if g.Kind == KindRun && spec.Spec.Restarted == g.Number {
 			r.Run.Generation = g.Number
 		}
+		r = inheritRun(s, r, g)
 		r = sleepsFirst(s, r, g)
 		if n, ok := s.Nodes.Get(spec.Node); !ok || n.Down {
 			r.Phase, r.Reason = Lost, "node "+s.NodeName(spec.Node)+" is down"

@@ -1,6 +1,9 @@
 package state
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // A job is an instance whose program runs once, to completion. It goes from Starting to Done and never starts again. If
 // it fails or is interrupted, its deployment is rolled back. During a deployment, instances wait for the jobs that they
@@ -45,12 +48,73 @@ func jobFirst(s *State, r Instance, all []Instance) string {
 	return ""
 }
 
-// loseJob fails an unfinished job whose node is lost, because its progress is unknown. A finished job keeps its phase.
+// isYetToRun reports whether no start was claimed for a job, or for the open Run of a scheduled one.
+func (r Instance) isYetToRun() bool {
+	return slices.Contains([]Phase{Planned, Prepared, Restored, Sleeping, Lost}, r.Phase)
+}
+
+// outlivesItsNode reports whether r is a job that another node may run instead.
+func outlivesItsNode(s *State, r Instance) bool {
+	return s.Version >= CopiesVersion && r.Job && !r.Obsolete && r.isYetToRun()
+}
+
+// isSameRun reports whether two jobs stand for one run, in different places or with different addresses.
+func isSameRun(a, b InstanceSpec) bool {
+	return a.Job && b.Job && a.Service == b.Service && a.Spec.Restarted == b.Spec.Restarted
+}
+
+// repeatsJob describes a job that an adjustment would replace although it has begun since that was planned; "" = none.
+func repeatsJob(s *State, p Pending) string {
+	if s.Version < CopiesVersion || p.Begin.Intent == 0 {
+		return ""
+	}
+	var begun []InstanceSpec
+	for _, part := range p.Parts {
+		for _, key := range part.Gone {
+			if old := s.Instances.At(key); old.Job && !old.isYetToRun() {
+				begun = append(begun, old.InstanceSpec)
+			}
+		}
+	}
+	for _, old := range begun {
+		for _, part := range p.Parts {
+			if slices.ContainsFunc(part.Added, func(next InstanceSpec) bool { return isSameRun(old, next) }) {
+				return old.Service + " has begun meanwhile"
+			}
+		}
+	}
+	return ""
+}
+
+// inheritRun moves a manual run that has not begun to new instance r, from the one that it replaces in generation g.
+func inheritRun(s *State, r Instance, g Generation) Instance {
+	if isJob := r.Job || r.IsJob(); !isJob || s.Version < CopiesVersion {
+		return r
+	}
+	isAdaptedSchedule := r.IsJob() && g.Kind == KindAdapt
+	for _, old := range s.ServiceInstances(r.System, r.Service) {
+		continues := isAdaptedSchedule || isSameRun(old.InstanceSpec, r.InstanceSpec)
+		if continues && old.Run.Open() && old.isYetToRun() && slices.Contains(g.Gone, old.Key) {
+			r.Run = old.Run
+			r.Args = old.Args
+			old.Run = Run{}
+			putInstance(s, old)
+		}
+	}
+	return r
+}
+
+// loseJob fails a running job whose node is lost, because its progress is unknown. A finished job keeps its phase.
 func (t *tx) loseJob(r Instance, why string) {
 	if r.Phase == Done || r.Phase == Failed {
 		return
 	}
-	r.Phase, r.Reason = Failed, why
+	r.Reason = why
+	if outlivesItsNode(t.s, r) {
+		r.Phase = Lost
+	} else {
+		r.Phase = Failed
+	}
 	t.setInstance(r)
 }
 
