@@ -27,7 +27,7 @@ func (a *Agent) comeBack(ctx context.Context) {
 		if self.Away == 0 {
 			return
 		}
-		err := a.cfg.Keeper.CutLease(ctx, LeaseUntil(keeper.Boottime()+reconcile.LeaseTTL))
+		err := a.host.keeper.CutLease(ctx, LeaseUntil(a.host.boottime()+reconcile.LeaseTTL))
 		if err == nil {
 			var res []state.Result
 			if res, err = a.cfg.Replica.Propose(ctx, state.ComeBack{ID: self.ID, Epoch: self.Epoch}); err == nil {

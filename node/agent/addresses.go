@@ -42,8 +42,8 @@ type addressKeeper interface {
 	Connections(ctx context.Context, start string) (int, error)
 }
 
-func newAddresses(cfg Config, o *own) *addresses {
-	return &addresses{node: cfg.Node, keeper: cfg.Keeper, routes: cfg.Routes, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]relayed{}, away: map[string]struct{}{}}
+func newAddresses(cfg Config, k addressKeeper, o *own) *addresses {
+	return &addresses{node: cfg.Node, keeper: k, routes: cfg.Routes, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]relayed{}, away: map[string]struct{}{}}
 }
 
 // arrange makes the keeper route addresses to instances, according to State and their health. It covers the given ports, or all ports if

@@ -122,6 +122,7 @@ type Agent struct {
 	Collations  *Collations
 
 	cfg       Config
+	host      host
 	modules   modules
 	own       *own
 	instances *instances
@@ -153,12 +154,14 @@ type Agent struct {
 const maxSteps = 64
 
 // New returns an Agent that does nothing before Run.
-func New(cfg Config) *Agent {
+func New(cfg Config) *Agent { return newOn(thisHost(cfg), cfg) }
+
+func newOn(h host, cfg Config) *Agent {
 	dir := paths(cfg.Dir)
-	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
+	all := &instances{cfg: cfg, host: h, dir: dir, modules: h.openModules(dir), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
+		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
 	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}

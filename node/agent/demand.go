@@ -29,7 +29,7 @@ const callersRetry = 500 * time.Millisecond
 // watchCallers tracks the ports at which clients wait for an instance, until ctx ends.
 func (a *Agent) watchCallers(ctx context.Context) {
 	for ctx.Err() == nil {
-		err := a.cfg.Keeper.Callers(ctx, func(ports []int) {
+		err := a.host.keeper.Callers(ctx, func(ports []int) {
 			a.own.setCallers(ports)
 			a.wake()
 		})

@@ -31,6 +31,7 @@ import (
 // instances carries out all operations on this node's instances and their states, through their modules.
 type instances struct {
 	cfg     Config
+	host    host
 	dir     paths
 	modules modules
 	own     *own

@@ -24,8 +24,8 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed()
 		a.wake()
-		life := a.cfg.Keeper.Boot()
-		err := a.cfg.Keeper.Watch(ctx, "", func(st keeper.Status) bool {
+		life := a.host.keeper.Boot()
+		err := a.host.keeper.Watch(ctx, "", func(st keeper.Status) bool {
 			changed()
 			if st.Woken && st.State == keeper.Running {
 				a.wakeLater(keeper.HeadStart - st.Age)
@@ -37,7 +37,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if same, _ := a.cfg.Keeper.Lives(ctx, life); same {
+		if same, _ := a.host.keeper.Lives(ctx, life); same {
 			continue // it runs another program now, or its connection broke
 		}
 		a.lease.set(0) // the next one knows of none
@@ -57,7 +57,7 @@ const renewEvery = time.Minute
 
 // renewKeeper upgrades a keeper of another release to this program, in place. Its services keep running.
 func (a *Agent) renewKeeper(ctx context.Context) {
-	for pause := time.Second; ctx.Err() == nil && a.cfg.Keeper.Outdated(a.cfg.Program); pause = min(2*pause, renewEvery) {
+	for pause := time.Second; ctx.Err() == nil && a.host.keeper.Outdated(a.cfg.Program); pause = min(2*pause, renewEvery) {
 		err := a.cfg.Keeper.Replace(ctx, a.cfg.Program)
 		switch {
 		case err == nil:

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -79,7 +78,7 @@ func (l *lease) lacking() string {
 func (a *Agent) leasedUntil(until time.Duration) reconcile.Own {
 	own := reconcile.Own{Permits: a.terms.permits.all(), Promised: a.promised()}
 	if until > 0 {
-		own.Lapsed = max(keeper.Boottime()+reconcile.LeaseTerm-until, 0)
+		own.Lapsed = max(a.host.boottime()+reconcile.LeaseTerm-until, 0)
 		own.Leased = own.Lapsed == 0
 	}
 	return own
@@ -103,7 +102,7 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
-	until, self := keeper.Boottime()+reconcile.LeaseTTL, a.cfg.Replica.State().Nodes.At(a.cfg.Node)
+	until, self := a.host.boottime()+reconcile.LeaseTTL, a.cfg.Replica.State().Nodes.At(a.cfg.Node)
 	if self.Down { // the leader may have it up again, but this State does not tell yet what was taken over
 		return errors.New("it is marked down")
 	}
@@ -203,7 +202,7 @@ func (a *Agent) watchLapses(ctx context.Context) {
 			}
 		}
 		told = over
-		wait.For(ctx, max(min(latest-reconcile.LeaseTerm-keeper.Boottime(), reconcile.LeaseEvery), leasePause))
+		wait.For(ctx, max(min(latest-reconcile.LeaseTerm-a.host.boottime(), reconcile.LeaseEvery), leasePause))
 	}
 }
 

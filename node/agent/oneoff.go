@@ -89,7 +89,7 @@ func (a *Agent) ServesDatabase(r state.Instance) bool {
 
 func (i *instances) sweepOnce(ctx context.Context) {
 	i.oneOffs.sweep.Do(func() {
-		if err := i.oneOffs.programs.Sweep(ctx); err != nil {
+		if err := i.host.sweepOneOffs(ctx); err != nil {
 			i.cfg.Log.Debug("ending one-off instances", "err", err) // a new keeper has none
 		}
 		i.sweep(ctx)

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -36,7 +35,7 @@ func (a *Agent) promised() map[string]bool {
 	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 		all[component] = true
 		for _, node := range nodes {
-			all[component] = all[component] && keeper.Boottime()+reconcile.LeaseTerm < p.held[promise{component, node}]
+			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[promise{component, node}]
 		}
 	}
 	return all
@@ -47,7 +46,7 @@ func (a *Agent) askPromises(ctx context.Context) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for ; ctx.Err() == nil; wait.For(ctx, promiseEvery) {
-		if until, _ := a.lease.deadlines(); until-keeper.Boottime() > reconcile.LeaseTTL-reconcile.LeaseEvery-leasePause {
+		if until, _ := a.lease.deadlines(); until-a.host.boottime() > reconcile.LeaseTTL-reconcile.LeaseEvery-leasePause {
 			continue
 		}
 		for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
@@ -61,7 +60,7 @@ func (a *Agent) askPromises(ctx context.Context) {
 func (a *Agent) askPromise(ctx context.Context, of promise) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
-	until := keeper.Boottime() + reconcile.LeaseTTL
+	until := a.host.boottime() + reconcile.LeaseTTL
 	if _, err := rpc.Ask(ctx, rpc.Promise, a.cfg.Peers, of.node, rpc.Text(of.component)); err != nil {
 		a.cfg.Log.Debug("asking a replica for its promise", "component", of.component, "err", err)
 		return

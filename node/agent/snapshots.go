@@ -200,14 +200,14 @@ func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []str
 	began := time.Now()
 	defer func() {
 		for _, start := range held {
-			if failed := a.cfg.Keeper.Pause(let, start, 0); failed != nil && !errors.Is(failed, keeper.ErrUnknownID) {
+			if failed := a.host.keeper.Pause(let, start, 0); failed != nil && !errors.Is(failed, keeper.ErrUnknownID) {
 				a.cfg.Log.Warn("letting a program go on", "start", start, "err", failed) // the keeper does that soon
 			}
 		}
 	}()
 	for _, start := range a.startsOfWriters(r, writers) {
 		held = append(held, start)
-		switch err := a.cfg.Keeper.Pause(ctx, start, stillFor); {
+		switch err := a.host.keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now
 		case err != nil:
 			return time.Since(began), fmt.Errorf("pause the programs that use %s: %w", r.Service, err)

@@ -64,12 +64,12 @@ func (a *Agent) extend(ctx context.Context) error {
 	} else {
 		t.ahead = nil
 	}
-	all, boot := extensions(s, a.cfg.Node, t.permits.all()), a.cfg.Keeper.Boot()
+	all, boot := extensions(s, a.cfg.Node, t.permits.all()), a.host.keeper.Boot()
 	if t.told != nil && t.boot == boot && maps.Equal(all, t.told) {
 		return nil
 	}
 	t.told = nil
-	until, err := a.cfg.Keeper.Extend(ctx, all)
+	until, err := a.host.keeper.Extend(ctx, all)
 	if err == nil {
 		err = a.shareLease(ctx, until)
 	}
@@ -84,11 +84,11 @@ func (a *Agent) extend(ctx context.Context) error {
 func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
 	_, latest := a.lease.deadlines()
 	if keepers == 0 && latest > 0 {
-		if err := a.cfg.Keeper.Renew(ctx, LeaseUntil(latest)); err != nil {
+		if err := a.host.keeper.Renew(ctx, LeaseUntil(latest)); err != nil {
 			return err
 		}
 	}
-	a.gainLease(max(latest, min(keepers, keeper.Boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
+	a.gainLease(max(latest, min(keepers, a.host.boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
 	return nil
 }
 
@@ -98,7 +98,7 @@ func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
 	if err := a.extend(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
 		return err
 	}
-	return a.cfg.Keeper.Renew(ctx, l)
+	return a.host.keeper.Renew(ctx, l)
 }
 
 // settleTerms begins the changes of leases that State asks for. own must be from a time when none was under way.

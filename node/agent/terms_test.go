@@ -9,7 +9,7 @@ import (
 
 // The renewals that follow find the lease held, and wake nobody.
 func TestLeaseFromTheKeeperWakesTheLoop(t *testing.T) {
-	a := &Agent{changed: make(chan struct{}, 1)}
+	a := &Agent{host: host{boottime: keeper.Boottime}, changed: make(chan struct{}, 1)}
 	if err := a.shareLease(t.Context(), keeper.Boottime()+time.Minute); err != nil {
 		t.Fatal(err)
 	}

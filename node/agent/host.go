@@ -1,0 +1,39 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/process"
+)
+
+// host is what the agent's loops need of processes and of the kernel's clock. Tests in virtual time bring their own.
+type host struct {
+	keeper       hostKeeper
+	boottime     func() time.Duration // the clock of leases
+	openModules  func(paths) modules
+	sweepOneOffs func(context.Context) error
+}
+
+// hostKeeper is the part of keeper.Client that loops, leases and snapshots need.
+type hostKeeper interface {
+	addressKeeper
+	Watch(ctx context.Context, id string, f func(keeper.Status) bool) error
+	Callers(ctx context.Context, tell func(ports []int)) error
+	Lives(ctx context.Context, boot string) (bool, error)
+	Outdated(program string) bool
+	Renew(context.Context, keeper.Lease) error
+	CutLease(context.Context, keeper.Lease) error
+	Extend(context.Context, keeper.Extensions) (until time.Duration, err error)
+	Pause(ctx context.Context, id string, most time.Duration) error
+}
+
+func thisHost(cfg Config) host {
+	return host{
+		keeper:       cfg.Keeper,
+		boottime:     keeper.Boottime,
+		openModules:  func(dir paths) modules { return openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log) },
+		sweepOneOffs: process.NewOneOffs(cfg.Keeper, cfg.Log).Sweep,
+	}
+}
