@@ -335,6 +335,8 @@ func loadable(s *State, r Instance) string {
 		return "its state is here"
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
+	case predatesTakeOver(s, r.InstanceSpec):
+		return "the generation has not been adapted to its take-over yet"
 	case !HolderUp(s, r, c):
 		return "no node that has its state is up"
 	}
@@ -370,6 +372,8 @@ func custodyHere(s *State, r Instance) string {
 		return "its data were lost with " + s.NodeName(c.LostWith)
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
+	case predatesTakeOver(s, r.InstanceSpec):
+		return "the generation has not been adapted to its take-over yet"
 	case c.Node != "" && c.Carrier != r.Carrier:
 		return "its state is in another server"
 	case c.Node == r.Node && c.Wanted != "":

@@ -154,6 +154,13 @@ func noteAttempt(s *State, r Instance, failure Report) {
 	putCustody(s, r.CustodyKey(), c)
 }
 
+// predatesTakeOver reports whether r was composed before the take-over that is under way, as the target of a move. If r became active,
+// its successor would load the copy again, over r's writes.
+func predatesTakeOver(s *State, r InstanceSpec) bool {
+	c := s.Custody.At(r.CustodyKey())
+	return s.Version >= CopiesVersion && c.TakingOver() && r.Spec.Timeline != c.Timeline
+}
+
 // Abandoned reports whether r was composed for a take-over whose timeline the data have left. The next adaptation replaces it.
 func Abandoned(s *State, r InstanceSpec) bool {
 	return s.Version >= FallBackVersion && WasTakenOver(r.Spec.Timeline) && r.Spec.Timeline != s.Custody.At(r.CustodyKey()).NextTimeline()
