@@ -63,7 +63,7 @@ func (s *sim) opens(n *simNode, r state.Instance) bool {
 	}
 	opening, ahead := reconcile.DecideOpening(st, simCarrier, own, copies, s.now.Sub(n.since))
 	if opening == reconcile.StandBack {
-		s.propose(n, state.ReportPrimary{Component: simCarrier, Node: n.id, Epoch: st.Custody.At(simCarrier).Epoch, Failure: "it is behind", Ahead: ahead})
+		s.propose(n, state.ReportPrimary{Component: simCarrier, Node: n.id, Epoch: st.Custody.At(simCarrier).Epoch, Failure: "it is behind", Cause: state.PrimaryFaulty, Ahead: ahead})
 	}
 	return opening == reconcile.Open || opening == reconcile.OpenUnchecked
 }

@@ -10,8 +10,8 @@ type ByName struct {
 }
 
 type lock struct {
-	sync.Mutex
-	users int // goroutines that hold the lock or wait for it
+	held  chan struct{} // no mutex, on which virtual time would stand still
+	users int           // goroutines that hold the lock or wait for it
 }
 
 // Lock waits for the lock of a name and returns the function that releases it.
@@ -22,14 +22,14 @@ func (b *ByName) Lock(name string) (unlock func()) {
 	}
 	l := b.locks[name]
 	if l == nil {
-		l = &lock{}
+		l = &lock{held: make(chan struct{}, 1)}
 		b.locks[name] = l
 	}
 	l.users++
 	b.mu.Unlock()
-	l.Lock()
+	l.held <- struct{}{}
 	return func() {
-		l.Unlock()
+		<-l.held
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if l.users--; l.users == 0 {

@@ -34,7 +34,10 @@ func lostData(s *state.State, component string) Problem {
 	outlook := "it waits for a restore, from a snapshot or with --empty"
 	if best, _ := s.Successor(component, node); best.Unlisted {
 		outlook = fmt.Sprintf("remote %s has a backup of %s", best.Remote, clock(best.At))
-		p.Hint = reconcile.FromBackupCommand(best)
+		p.Hint = reconcile.FromBackupCommand(service, best)
+	} else if best.IsStored() {
+		outlook = fmt.Sprintf("snapshot %d of %s has them as of %s", best.Snapshot.Generation, best.Snapshot.Service, clock(best.At))
+		p.Hint = fmt.Sprintf("isonomia restore %s@%d", best.Snapshot.Service, best.Snapshot.Generation)
 	}
 	if !isPlaced(s, system, service) {
 		p.Severity = Warning

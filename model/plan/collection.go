@@ -23,14 +23,19 @@ func (c Collection) concerns(service string) bool {
 // dropsAll reports whether the person gives up all snapshots of what is not deployed.
 func (c Collection) dropsAll() bool { return c.Keep != nil && *c.Keep == 0 }
 
-// Erases reports whether no snapshot of a component stays, not even one that this run takes.
+// Erases reports whether no snapshot of a component stays, not even one that this run takes. Those of a former name are the
+// history of data that go on, unless the person names it.
 func (c Collection) Erases(s *state.State, component string) bool {
 	_, service, _ := state.SplitCustodyKey(component)
-	isOver := func(name string) bool {
-		ends := !s.Custody.Has(name) || slices.Contains(c.Ending, name)
-		return ends && !isDeployed(s, name)
+	goesOn := func(name string) bool {
+		keepsFiles := s.Custody.Has(name) && !slices.Contains(c.Ending, name)
+		return keepsFiles || isDeployed(s, name)
 	}
-	return c.dropsAll() && c.concerns(service) && isOver(component)
+	if !c.dropsAll() || !c.concerns(service) || goesOn(component) {
+		return false
+	}
+	isNamed := len(c.Services) > 0
+	return isNamed || !slices.ContainsFunc(s.FormerNames(component), goesOn)
 }
 
 func isDeployed(s *state.State, component string) bool {
@@ -43,7 +48,7 @@ func (c Collection) Forgets(s *state.State) (components []string) {
 	for component := range s.Custody.Refs(c.System + "/") {
 		_, service, _ := state.SplitCustodyKey(component)
 		asked := c.concerns(service) && (c.dropsAll() || len(c.Services) > 0)
-		if asked && s.IsLost(component) && !isDeployed(s, component) {
+		if asked && s.IsLost(component) && !isDeployed(s, component) && !s.AwaitsConversion(component) {
 			components = append(components, component)
 		}
 	}

@@ -39,7 +39,7 @@ func TestBackupInAnAutomaticTakeOver(t *testing.T) {
 		age    time.Duration
 		want   bool
 	}{{scheduled, time.Hour, true}, {scheduled, 3 * time.Hour, false}, {`take_over = "10s"`, time.Hour, false}} {
-		c := withNotes(t, x.policy)
+		c := withNotes(t, "copies = 2\n"+x.policy)
 		c.Fenced("n1")
 		if _, _, why := plan.TakeOverOf(c.S, notes, modeltest.Epoch.Add(x.age)); (why == "") != x.want {
 			t.Errorf("%+v: %q", x, why)

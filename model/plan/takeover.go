@@ -112,12 +112,7 @@ func loadsUnasked(p state.StatePolicy) func(state.Copy) bool {
 // SavesAtShutdown reports whether another node could go on from a snapshot that r's node takes as it shuts down, and would
 // otherwise lack writes.
 func SavesAtShutdown(s *state.State, r state.Instance) bool {
-	policy := s.Policy(r.System, r.Service)
-	_, automatic := takeOverAfter(policy)
-	_, backedUp := backedUpSince(s, r.System, r.Service)
-	usesBackup := automatic && backedUp && policy.Every > 0
-	isCopied := policy.Copies > 1 || usesBackup
-
+	isCopied := s.Policy(r.System, r.Service).Copies > 1
 	held := s.Custody.At(r.CustodyKey())
 	hasOwnFiles := r.Managed && r.Carrier == "" && held.IsWith(r.InstanceSpec)
 	return isCopied && hasOwnFiles && !state.Heir(s, r.CustodyKey()).HasAll()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -27,7 +28,7 @@ type owner struct {
 func newOwner(t *testing.T, seed uint64, version int) *owner {
 	t.Helper()
 	w := &world{Cluster: modeltest.NewCluster(t, 6), rng: rand.New(rand.NewPCG(seed, 64)), now: modeltest.Epoch, mayBeNew: true,
-		backups: map[string]state.Snapshot{}, lastLive: map[writes]time.Time{}, seen: map[string]int{}}
+		lastLive: map[writes]time.Time{}, seen: map[string]int{}}
 	w.Image = "image"
 	for id, n := range w.S.Nodes.All() {
 		w.Must(state.UpdateNode{ID: id, Attributes: n.Attributes, Host: n.Host, StateMax: version})
@@ -74,7 +75,11 @@ func (o *owner) play() (found fault) {
 		o.powerCut, o.powerCut, o.shutDown, o.boot, o.boot, o.boot, o.fillDisk, o.pasteHints, o.dismiss, o.restore, o.takeOver, o.startEmpty}
 	destructive := []func() writes{o.breakDisk, o.remove, o.uninstall, o.collect, o.collect, o.removeRemote}
 	o.deploy()
+	backsUpOften := o.rng.IntN(3) == 0
 	for range 70 {
+		if backsUpOften && o.rng.IntN(3) == 0 {
+			o.backUp()
+		}
 		for range []int{1, 2, 5, 12}[o.rng.IntN(4)] {
 			o.turn()
 		}
@@ -169,7 +174,7 @@ func (o *owner) backUp() {
 			continue
 		}
 		o.note("backup", snaps[0].Key(), snaps[0].ID)
-		o.backups[component] = snaps[0]
+
 		o.offsite |= writesIn(snaps[0].ID)
 		o.Must(state.RecordTask{Name: ownRemote, Claim: o.S.Remotes.At(ownRemote).Claim, Copies: map[string]state.OffsiteCopy{component: plan.CopyOf(snaps)}})
 	}
@@ -194,7 +199,7 @@ func (o *owner) removeRemote() writes {
 		return 0
 	}
 	o.note("remote remove")
-	clear(o.backups)
+
 	for key := range before.Snapshots.All() {
 		if !o.S.Snapshots.Has(key) && !slices.ContainsFunc(named, func(x state.Snapshot) bool { return x.Key() == key }) {
 			panic(faultPlan)
@@ -302,7 +307,7 @@ func (o *owner) remove() writes {
 	for component := range before.Custody.All() {
 		best, _ := before.Successor(component, m.id)
 		goesOnNow := before.DependsOn(component, m.id) && !o.S.Nodes.Has(m.id)
-		if goesOnNow && best.IsStored() && o.S.Custody.At(component).Snapshot != best.Snapshot.ID {
+		if goesOnNow && best.IsStored() && !best.NeedsRestore(component) && o.S.Custody.At(component).Snapshot != best.Snapshot.ID {
 			panic(faultPlan)
 		}
 		if before.DependsOn(component, m.id) && best.Kind == state.CopyBackup {
@@ -469,22 +474,26 @@ func (o *owner) pasteHints() {
 			o.takeSnapshot()
 		case strings.HasPrefix(p.Hint, "isonomia backup run"):
 			o.backUp()
-		case slices.Contains(words, "--from-backup"):
-			o.restoreBackup(p.Service)
+		case p.Code == health.DataLost && words[1] == "restore":
+			o.restoreSuccessor(p.Service)
 		default:
 			panic(fault("an unknown hint: " + p.Hint))
 		}
 	}
 }
 
-func (o *owner) restoreBackup(service string) {
+// restoreSuccessor copies a snapshot from a backup or a former name, and restores it.
+func (o *owner) restoreSuccessor(service string) {
 	r, err := reconcile.StateInstance(o.S, ownSystem, service)
 	m := o.machine(r.Node)
 	if err != nil || !o.acts(m) {
 		return
 	}
-	snap := o.backups[r.CustodyKey()]
-	snap.Node = m.id
+	best, _ := o.S.Successor(r.CustodyKey(), "nobody")
+	if best.Remote == "" && !o.canFetch(best.Component, best.Snapshot.ID) {
+		return
+	}
+	snap := state.Snapshot{System: r.System, Service: r.Service, Container: r.Container, Node: m.id, ID: best.Snapshot.ID, At: best.At, Encrypted: true}
 	m.store[snap.ID] = true
 	imported := o.Apply(state.TakeSnapshot{Snapshot: snap, Foreign: true, Epoch: o.S.Nodes.At(m.id).Epoch})[0]
 	o.carryOut(reconcile.RestoreRequest{System: ownSystem, Service: service, Generation: imported.Generation})

@@ -62,8 +62,7 @@ type world struct {
 	now      time.Time
 	memory   reconcile.Memory
 	machines []*machine
-	backups  map[string]state.Snapshot // the newest, by component
-	offsite  writes                    // in any backup
+	offsite  writes // in any backup
 
 	written   int
 	expected  writes               // what the owner believes the service to have

@@ -181,8 +181,19 @@ func TestFallBackAfterRemoval(t *testing.T) {
 
 func TestFallBackFromARemote(t *testing.T) {
 	t.Parallel()
-	for reason, want := range map[string]string{"restoring its state: remote far: unavailable": "b", "restoring its state: no space left": "c"} {
+	const onRemote = "restoring its state: remote far: unavailable"
+	for _, x := range []struct {
+		version      int
+		reason       string
+		remoteFailed bool
+		want         string
+	}{{16, onRemote, false, "b"}, {16, "no space left", false, "c"}, {17, "any words", true, "b"}, {17, onRemote, false, "c"}} {
 		o := newRescue(t)
+		o.S.Version = x.version
+		for id, n := range o.S.Nodes.All() {
+			n.StateMax = x.version
+			o.S.Nodes = o.S.Nodes.Set(id, n)
+		}
 		streamed, _ := o.S.SnapshotByID(dbCustody, "c")
 		streamed.Holders, streamed.Remote = nil, "far"
 		o.S.Snapshots = o.S.Snapshots.Set(streamed.Key(), streamed)
@@ -190,11 +201,11 @@ func TestFallBackFromARemote(t *testing.T) {
 		for range 2 { // on two nodes
 			r := o.reach(state.Restoring)
 			o.Must(state.Reports{Node: r.Node, Epoch: o.S.Nodes.At(r.Node).Epoch, At: o.now,
-				Items: []state.Report{{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: reason}}})
+				Items: []state.Report{{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: x.reason, RemoteFailed: x.remoteFailed}}})
 			o.lead(1)
 		}
-		if got := o.S.Custody.At(dbCustody).Snapshot; got != want {
-			t.Errorf("after %q the take-over is at %s, want %s", reason, got, want)
+		if got := o.S.Custody.At(dbCustody).Snapshot; got != x.want {
+			t.Errorf("%+v: the take-over is at %s", x, got)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func TestWhyKept(t *testing.T) {
 		"a take-over is under way":   {then: func(o *rescue) { o.takeOver(false, false) }, want: "n1"},
 		"a take-over has succeeded":  {then: func(o *rescue) { o.takeOver(false, false); o.reach(state.Active) }},
 		"a snapshot within reach":    {then: inSnapshot},
-		"a snapshot out of reach":    {then: inSnapshot, silent: "id-n4", want: "n4"},
+		"a snapshot out of reach":    {then: inSnapshot, silent: "id-n4", want: "n1"},
 		"a sick holder that serves":  {then: func(o *rescue) { o.Sick("n1", "disk full") }},
 		"a sick holder, undeployed":  {then: func(o *rescue) { o.Run(modeltest.Service("web", "")); o.Sick("n1", "disk fails") }, want: "n1"},
 		"a former name":              {service: "former"},

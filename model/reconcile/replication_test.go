@@ -143,6 +143,9 @@ func TestRemovedPrimaryLeavesItsDataToTheReplica(t *testing.T) {
 		c := withReplica(t, "", status)
 		c.Fenced("n1")
 		c.Must(state.RemoveNode{ID: primaryID})
+		if status != state.Sync { // it waits for a person
+			c.Must(state.StartEmpty{Component: modeltest.Server, Epoch: c.Index})
+		}
 		for _, component := range []string{modeltest.Server, "default/db/postgresql-database"} {
 			if got := c.S.Custody.At(component).Node; got != want {
 				t.Errorf("with a replica that is %s, %s is on %q", status, component, got)

@@ -88,7 +88,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	copies := s.Copies(r.CustodyKey())
 	if best, _ := copies.Best(func(x state.Copy) bool { return x.Loads() || x.Unlisted }); best.Unlisted {
 		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest data of %s within reach are in a backup, of %s", r.Service, takenAt(*best.Snapshot)),
-			Hint: fmt.Sprintf("To continue from those: %s --take-over --system %s", FromBackupCommand(best), r.System)}
+			Hint: fmt.Sprintf("To continue from those: %s --take-over --system %s", FromBackupCommand(r.Service, best), r.System)}
 	} else if best.IsStored() {
 		return *best.Snapshot, nil
 	}
@@ -116,6 +116,6 @@ func restoreCommand(x state.Snapshot) string {
 func takenAt(x state.Snapshot) string { return x.At.UTC().Format(time.RFC3339) }
 
 // FromBackupCommand returns the command that restores a copy of the kind state.CopyBackup.
-func FromBackupCommand(x state.Copy) string {
-	return fmt.Sprintf("isonomia restore %s --from-backup latest --remote %s", x.Snapshot.Service, x.Remote)
+func FromBackupCommand(service string, x state.Copy) string {
+	return fmt.Sprintf("isonomia restore %s --from-backup latest --remote %s", service, x.Remote)
 }

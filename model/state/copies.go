@@ -45,16 +45,15 @@ type Copy struct {
 // Copies is a list of copies. Within a component, newer data come first.
 type Copies []Copy
 
-var noSnapshot Snapshot
-
 // Copies returns all copies of a component that members and remotes are known to have.
 func (s *State) Copies(component string) Copies {
 	all := slices.Concat(s.filesOf(component), s.storedCopies(component))
 	all = slices.DeleteFunc(all, func(x Copy) bool { return x.Remote == "" && !s.Nodes.Has(x.Node) })
+	none := &Snapshot{}
 	for i := range all {
 		x := &all[i]
 		x.Component = component
-		x.Snapshot = cmp.Or(x.Snapshot, &noSnapshot)
+		x.Snapshot = cmp.Or(x.Snapshot, none)
 		x.InReach = x.Remote != "" || !s.Nodes.Ref(x.Node).Down
 	}
 	return all
@@ -184,11 +183,11 @@ func (x Copy) isPresent() bool { return x.Kind == CopyLive || x.Replica.HasAll()
 type merit int
 
 const (
-	meritFiles merit = iota
-	meritWanted
-	meritOwn
-	meritBad
-	meritNone // only a person may choose it
+	meritFiles  merit = 0
+	meritWanted merit = 1
+	meritOwn    merit = 2
+	meritBad    merit = 3
+	meritNone   merit = 4 // only a person may choose it
 )
 
 func (x Copy) merit() merit {
@@ -210,7 +209,7 @@ func (x Copy) merit() merit {
 // Best returns the copy from which a service goes on, of those that such accepts: the live one, a replica, the snapshot that a
 // restore wants, the newest own snapshot, and last one that is bad.
 func (all Copies) Best(such func(Copy) bool) (best Copy, ok bool) {
-	best.Snapshot = &noSnapshot
+	best.Snapshot = &Snapshot{}
 	for _, x := range all {
 		if x.merit() < best.merit() && such(x) {
 			best = x
@@ -258,14 +257,37 @@ func (all Copies) Reaches(id string) bool {
 // On accepts the copies on a node.
 func On(node string) func(Copy) bool { return func(x Copy) bool { return x.Node == node } }
 
-// Successor returns the copy from which a component goes on when a node is removed.
+// Successor returns the copy from which a component goes on when a node is removed. If that has a former name of the data, or is
+// Unlisted, it takes a restore.
 func (s *State) Successor(component, node string) (Copy, bool) {
-	others := s.Copies(component).Where(func(x Copy) bool { return x.Node != node })
-	best, ok := others.Best(func(Copy) bool { return true })
-	if near, found := others.Best(func(x Copy) bool { return x.IsStored() && x.InReach && x.equals == best.equals }); found {
-		return near, true
+	best := s.Copies(component).bestWithout(node)
+	if s.Version < CopiesVersion || best.merit() < meritOwn {
+		return best, best.Kind != ""
 	}
-	return best, ok
+	set := s.DataSetOf(component)
+	for _, name := range set.Names {
+		former := s.Copies(name).bestWithout(node)
+		isNewer := best.merit() > meritOwn || former.At.After(best.At)
+		if former.merit() == meritOwn && set.Has(*former.Snapshot) && isNewer {
+			best = former
+		}
+	}
+	return best, best.Kind != ""
+}
+
+// bestWithout returns the best copy on another node or a remote, and within reach if that snapshot is.
+func (all Copies) bestWithout(node string) Copy {
+	best, _ := all.Best(func(x Copy) bool { return x.Node != node })
+	if near, found := all.Best(func(x Copy) bool { return x.Node != node && x.IsStored() && x.InReach && x.equals == best.equals }); found {
+		return near
+	}
+	return best
+}
+
+// NeedsRestore reports whether a component cannot go on from this result of Successor without a person.
+func (x Copy) NeedsRestore(component string) bool {
+	hasFormerName := x.Kind != "" && x.Component != component
+	return x.Unlisted || hasFormerName
 }
 
 // Heir returns the replica that gets custody if a person gives up the primary's node: one that has all commits, or else an unproven one, on a

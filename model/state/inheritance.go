@@ -50,12 +50,12 @@ func (t *tx) inherit(was Node, at time.Time) {
 		switch {
 		case best.IsReplica():
 			t.handOver(key, best.Node)
-		case best.IsStored():
+		case best.IsStored() && !best.NeedsRestore(key):
 			t.continueFrom(best, was.ID, at)
 			if was.Saved[key] != best.Snapshot.Key() {
 				t.noteLoss(key, was.ID, *best.Snapshot, at)
 			}
-		case t.s.Version < CopiesVersion, !best.Unlisted && t.s.IsRebuiltFromDumps(key):
+		case t.s.Version < CopiesVersion, !best.NeedsRestore(key) && t.s.IsRebuiltFromDumps(key):
 			dropCustody(t.s, key)
 		default:
 			putCustody(t.s, key, Custody{LostWith: was.ID, Epoch: t.index, Timeline: held.NextTimeline()})

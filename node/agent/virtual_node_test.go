@@ -37,10 +37,11 @@ type machine struct {
 type life struct {
 	*machine
 	*Agent
-	ctx     context.Context // ends with its death
-	die     context.CancelFunc
-	work    sync.WaitGroup
-	callers pipeListener
+	ctx      context.Context // ends with its death
+	die      context.CancelFunc
+	work     sync.WaitGroup
+	callers  pipeListener
+	endLoops func() // as a shutdown does first
 }
 
 func (s *site) newMachine(n state.Node, dir string) *machine {
@@ -72,8 +73,15 @@ func (m *machine) startAgent() {
 	})
 	l.servePeers()
 	m.agent.Store(l)
+	running, endLoops := context.WithCancel(l.ctx)
+	ended := make(chan struct{})
+	l.endLoops = func() {
+		endLoops()
+		<-ended
+	}
 	l.work.Go(func() {
-		if err := l.Run(l.ctx); err != nil {
+		defer close(ended)
+		if err := l.Run(running); err != nil {
 			m.site.t.Error(err)
 		}
 	})

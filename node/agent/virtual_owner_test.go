@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
@@ -140,4 +141,46 @@ func (s *site) loseHolder(o outage) {
 	s.settle()
 	o.end(old)
 	s.settle()
+}
+
+// shutDown ends a machine in order. A fault may cut that short.
+func (m *machine) shutDown() {
+	s := m.site
+	l := m.agent.Load()
+	_ = m.request(func(ctx context.Context, a *Agent) error {
+		l.endLoops()
+		h := a.Handover(20 * time.Second)
+		if err := h.StopAll(ctx); err != nil {
+			return err
+		}
+		_, err := l.Propose(ctx, state.SwitchOff{ID: m.id, Epoch: l.State().Nodes.At(m.id).Epoch, Saved: h.Await(ctx)})
+		return err
+	})
+	s.runUntil("the end of the fault", func() bool { return s.mend == nil })
+	m.powerOff()
+}
+
+// loseHolderInOrder loses no write, unless a fault strikes. State then tells of it.
+func (s *site) loseHolderInOrder() {
+	before := s.ledger.served
+	s.loseHolder(outage{(*machine).shutDown, (*machine).startAgent})
+	isTold := slices.ContainsFunc(s.state().LossesOf(s.db().CustodyKey()), func(l state.Loss) bool { return !l.Clean })
+	missing := before.without(s.ledger.served)
+	if len(missing) > 0 && !isTold {
+		s.t.Fatalf("nothing tells of the writes %v", missing)
+	}
+	if s.strike.at == 0 && s.state().Losses.Len() > 0 {
+		s.t.Fatal("an orderly shutdown has left a loss")
+	}
+}
+
+func (s *site) collect(node string) {
+	s.insist(func() error {
+		err := s.machine(node).request(func(ctx context.Context, a *Agent) error {
+			_, err := a.Garbage.Collect(ctx, api.GCRequest{System: "default"})
+			return err
+		})
+		s.settle()
+		return err
+	})
 }

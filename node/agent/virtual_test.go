@@ -64,6 +64,10 @@ var stories = []story{
 		s.loseHolder(powerCut)
 		s.pin("n1")
 	}},
+	{"shutdown-and-gc", 2, ownState, func(s *site) {
+		s.loseHolderInOrder()
+		s.collect("n1")
+	}},
 	{"take-over-and-back", 2, ownState, func(s *site) {
 		s.loseHolder(partition)
 		s.loseHolder(powerCut)
@@ -187,12 +191,15 @@ func TestStrikes(t *testing.T) {
 	})
 }
 
-// TestStrikes_Long hits each node before and after each of its steps. The soak has more faults, and hits the other nodes too.
+// TestStrikes_Long hits each node after each of its steps. The soak has more faults, and hits all nodes before each step too.
 //
 //soak:moves
 func TestStrikes_Long(t *testing.T) {
 	eachStory(t, func(t *testing.T, st story) {
-		st.strikeAll(t, usualFaults, func(m moment, k strike) bool { return k.victim == m.who || soak.On() })
+		st.strikeAll(t, usualFaults, func(m moment, k strike) bool {
+			isAfterOwnStep := m.after && k.victim == m.who
+			return isAfterOwnStep || soak.On()
+		})
 		if soak.On() {
 			st.strikeAll(t, rareFaults, func(moment, strike) bool { return true })
 		}

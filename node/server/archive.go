@@ -100,7 +100,10 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := custodian(s, systemOf(q.Get("system")), q.Get("service"))
+	inst, err := stateInstance(s, systemOf(q.Get("system")), q.Get("service"))
+	if err == nil && !s.IsLost(inst.CustodyKey()) {
+		inst, err = custodian(s, inst.System, inst.Service)
+	}
 	if err != nil {
 		return nil, err
 	}

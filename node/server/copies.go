@@ -22,7 +22,11 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	all := listable(s, s.AllCopies(system+"/"))
 	out := append(describeCopies(s, all), n.leftovers(r.Context(), s, system, nodesByName(s), all)...)
 	if service := r.URL.Query().Get("service"); service != "" {
-		out = slices.DeleteFunc(out, func(x api.DataCopy) bool { return x.Service != service && x.Service+"/"+x.Container != service })
+		set, _ := s.DataSetCalled(system, service)
+		out = slices.DeleteFunc(out, func(x api.DataCopy) bool {
+			isNamed := x.Service == service || x.Service+"/"+x.Container == service
+			return !isNamed && !slices.Contains(set.Names, state.CustodyKey(system, x.Service, x.Container))
+		})
 	}
 	slices.SortStableFunc(out, func(a, b api.DataCopy) int { return cmp.Compare(a.Service, b.Service) })
 	return out, nil

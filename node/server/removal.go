@@ -169,12 +169,12 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		}
 		var st api.RemovedState
 		st.System, st.Service, _ = state.SplitCustodyKey(key)
-		best, inServer := s.Successor(c.Carrier, id)
-		if inServer {
+		source := key
+		if _, inServer := s.Successor(c.Carrier, id); inServer {
+			source = c.Carrier
 			_, st.Server, _ = state.SplitCustodyKey(c.Carrier)
-		} else {
-			best, _ = s.Successor(key, id)
 		}
+		best, _ := s.Successor(source, id)
 		if best.IsReplica() {
 			st.Promotion = apiPromotion(s, best.Replica)
 		}
@@ -187,7 +187,7 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 			st.At = &best.At
 		}
 		hasNoCopy := best.Kind == "" && !s.IsRebuiltFromDumps(key)
-		st.Waits = s.Version >= state.CopiesVersion && (hasNoCopy || best.Unlisted)
+		st.Waits = s.Version >= state.CopiesVersion && (hasNoCopy || best.NeedsRestore(source))
 		out = append(out, st)
 	}
 	return out

@@ -41,7 +41,10 @@ func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapsho
 // knows that it may leave the service out.
 func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (_ state.Snapshot, existed bool, _ error) {
 	set := plan.Counterpart(o.state, cmp.Or(req.FromSystem, to.System), to)
-	existed = slices.ContainsFunc(set.Names, o.state.Custody.Has)
+	existed = slices.ContainsFunc(set.Names, func(name string) bool {
+		isKeptOut := req.FromBackup != "" && o.state.PolicyOf(name).NotOffsite // as its owner has asked
+		return o.state.Custody.Has(name) && !isKeptOut
+	})
 	name := cmp.Or(req.FromComponent, plan.NameAmong(o.state, set, o.snaps, req.Service, req.Generation))
 	snaps := o.snaps
 	if set.Volume != "" || req.FromComponent != "" {
@@ -63,7 +66,7 @@ func (o offer) checkWhole(s *state.State, req api.CopySnapshotRequest) error {
 	stores := slices.DeleteFunc(s.SystemInstances(req.System), func(r state.Instance) bool { return !r.Managed || r.Obsolete })
 	found, lacking := map[string]bool{}, map[string]error{}
 	for _, r := range stores {
-		_, existed, err := o.snapshotFor(r.InstanceSpec, api.CopySnapshotRequest{FromSystem: req.FromSystem})
+		_, existed, err := o.snapshotFor(r.InstanceSpec, api.CopySnapshotRequest{FromSystem: req.FromSystem, FromBackup: req.FromBackup})
 		if found[r.CustodyKey()] = err == nil; existed {
 			lacking[r.CustodyKey()] = err
 		}
