@@ -21,11 +21,11 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 	for i := 0; i < len(wanted) && !from.given(); i++ {
 		req := &wanted[i]
 		shown, err := client.PlanRestore(ctx, *req)
-		if api.CodeOf(err) == api.CodeNotFound && explain(err).Hint == "" { // an older agent has no plans
-			break
-		}
-		if err != nil {
+		if err != nil && explain(err).Hint != "" {
 			return err
+		}
+		if err != nil { // an older agent has no plans
+			break
 		}
 		if req.TakeOver { // a number would forbid a fall-back, and undo newer writes if the node is back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}

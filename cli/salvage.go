@@ -46,7 +46,7 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().BoolVar(&req.Dismiss, "dismiss", false, "end the problem; the saved copy stays until isonomia gc --strays")
+	cmd.Flags().BoolVar(&req.Dismiss, "dismiss", false, "end the problem, and keep the saved copy")
 	return cmd
 }
 

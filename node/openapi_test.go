@@ -62,10 +62,11 @@ func checkTraffic(t testing.TB, traffic *apicheck.Recorder) (unseen []string) {
 
 // notToured has the routes of which TestEveryRouteMatchesOpenAPI gets no successful answer, with the reason.
 var notToured = map[string]string{
-	"POST /v1/recover":      "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
-	"POST /v1/reconstruct":  "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
-	"POST /v1/promote":      "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
-	"POST /v1/promote/plan": "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
+	"POST /v1/recover":       "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
+	"POST /v1/reconstruct":   "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
+	"POST /v1/restore/empty": "needs lost data; its answer has the schema of POST /v1/restore/plan",
+	"POST /v1/promote":       "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
+	"POST /v1/promote/plan":  "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
 }
 
 // TestEveryRouteMatchesOpenAPI validates a successful answer of each route.
@@ -263,7 +264,8 @@ func (n tour) snapshots() {
 	compressor, _ := zstd.NewWriter(nil)
 	n.must(n.SendImport(n.t.Context(), source, 0, bytes.NewReader(compressor.EncodeAll(archive, nil))))
 	n.get("volumes")
-	n.get("snapshots?service=db", "snapshots/diff?service=db&from=1")
+	n.get("snapshots?service=db", "snapshots/diff?service=db&from=1", "copies?service=db")
+	n.ask("POST /v1/snapshots/salvage", `{"service": "db", "generation": 1}`)
 	n.ask("POST /v1/restore/plan", `{"service": "db"}`)
 	n.ask("POST /v1/restore", `{"service": "db"}`)
 	n.ask("POST /v1/check", `{"restore": true}`)

@@ -84,6 +84,7 @@ func TestLostWritesAreToldAndFetched_Long(t *testing.T) {
 	deployed(t, a.shell("echo three > index; rm deleted"))
 	second.Revive()
 	awaitOutput(t, a.home, "3 missing files", "snapshots", "salvage", "album")
+	says(t, cli(t, a.home, "gc", "--strays", "--yes"), 0, "that problem is still open")
 	says(t, cli(t, a.home, "snapshots", "salvage", "album", "../c"), ExitFailed, "nothing of its own")
 	says(t, cli(t, a.home, "snapshots", "salvage", "album", "new/"), 0, "brought back", "1 missing file")
 	deployed(t, cli(t, a.home, "snapshots", "salvage", "album", "."))

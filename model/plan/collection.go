@@ -63,11 +63,18 @@ func (c Collection) Snapshots(s, before *state.State) (dropped []state.Snapshot)
 	}
 	for key, snap := range s.Snapshots.Prefix(c.System + "/") {
 		component := snap.CustodyKey()
-		isSeenStray := c.Strays && snap.Kind().IsStray() && before.Snapshots.Has(key) && !s.Custody.At(component).Restores(snap)
+		isSeenStray := c.Strays && snap.Kind().IsStray() && before.Snapshots.Has(key) && !s.Custody.At(component).Restores(snap) && !HasLostWrites(s, snap)
 		isTrimmed := slices.Contains(surplus, key) && (!c.dropsAll() || isDeployed(s, component))
 		if c.concerns(snap.Service) && (isSeenStray || isTrimmed || c.Erases(s, component)) {
 			dropped = append(dropped, snap)
 		}
 	}
 	return dropped
+}
+
+// HasLostWrites reports whether a stray is what an open problem is about. Nobody may have looked at it yet, so --strays spares it.
+func HasLostWrites(s *state.State, snap state.Snapshot) bool {
+	isSavedIn := func(l state.Loss) bool { return l.Stray == snap.Generation }
+	isAtIssue := s.IsLost(snap.CustodyKey()) || slices.ContainsFunc(s.LossesOf(snap.CustodyKey()), isSavedIn)
+	return snap.Kind() == state.SnapshotSalvaged && isAtIssue
 }

@@ -76,3 +76,15 @@ func TestOnlySpareStraysExpire(t *testing.T) {
 		t.Errorf("dropped at once: %v; after a week: %v; while the live data are away: %v", young, old, needed)
 	}
 }
+
+func TestImportHidesNoBackup(t *testing.T) {
+	t.Parallel()
+	c := withNotes(t, "")
+	imported := state.Snapshot{System: "default", Service: "notes", Container: "process", Node: "id-n1", ID: "imported", Encrypted: true}
+	c.Must(state.TakeSnapshot{Snapshot: imported, Epoch: 1, Foreign: true})
+	backup := plan.CopyOf(plan.BackupSnapshots(c.S.ComponentSnapshots(notes)))
+	c.Must(state.RecordTask{Name: "far", Claim: c.S.Remotes.At("far").Claim, Copies: map[string]state.OffsiteCopy{notes: backup}})
+	if best, _ := c.S.Successor(notes, "id-n1"); best.Snapshot.ID != "backed up" {
+		t.Errorf("the best copy is %+v", best)
+	}
+}

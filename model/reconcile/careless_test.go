@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -28,7 +27,7 @@ type owner struct {
 func newOwner(t *testing.T, seed uint64, version int) *owner {
 	t.Helper()
 	w := &world{Cluster: modeltest.NewCluster(t, 6), rng: rand.New(rand.NewPCG(seed, 64)), now: modeltest.Epoch, mayBeNew: true,
-		lastLive: map[writes]time.Time{}, seen: map[string]int{}}
+		seen: map[string]int{}}
 	w.Image = "image"
 	for id, n := range w.S.Nodes.All() {
 		w.Must(state.UpdateNode{ID: id, Attributes: n.Attributes, Host: n.Host, StateMax: version})
@@ -418,7 +417,7 @@ func (o *owner) dismiss() {
 
 func (o *owner) startEmpty() {
 	for component, held := range o.S.Custody.All() {
-		if o.propose(state.StartEmpty{Component: component, Epoch: held.Epoch}) {
+		if o.propose(state.StartEmpty{Component: component, Epoch: held.Epoch}) && !o.S.IsLost(component) {
 			o.note("empty start", component)
 			o.beginAnew()
 		}
@@ -455,7 +454,6 @@ func (o *owner) carryOut(req reconcile.RestoreRequest) {
 		manifest, diags := p.Compose(parseOnce, o.S, in)
 		chosen = o.commit("restore", string(in.Source.Files["services.hcl"]), manifest, diags)
 		o.restoring = o.restoring || chosen
-		o.lastLive[writesIn(p.Source.ID)] = o.now.Add(time.Hour) // a restore dates its data anew
 	}
 	if chosen {
 		o.note("chosen", p.Source.Key(), p.Source.ID)
@@ -528,7 +526,9 @@ func TestCarelessOwnerBreaksVersion16(t *testing.T) {
 	t.Parallel()
 	unseen := map[fault]bool{faultEmpty: true, faultSilent: true, faultRedated: true}
 	for seed := uint64(0); seed < 200 && len(unseen) > 0; seed++ {
-		delete(unseen, newOwner(t, seed, state.CopiesVersion-1).play())
+		o := newOwner(t, seed, state.CopiesVersion-1)
+		o.overlooksDates = !unseen[faultRedated]
+		delete(unseen, o.play())
 	}
 	if len(unseen) > 0 {
 		t.Errorf("not found: %v", unseen)

@@ -65,11 +65,12 @@ type world struct {
 	offsite  writes // in any backup
 
 	written   int
-	expected  writes               // what the owner believes the service to have
-	givenUp   writes               // what she has knowingly gone on without: retention may end it
-	lastLive  map[writes]time.Time // when files last had just these writes
-	mayBeNew  bool                 // she expects the next start to be empty
-	restoring bool                 // a restore, or its rollback, may yet leave new writes in a snapshot only
+	expected  writes // what the owner believes the service to have
+	givenUp   writes // what she has knowingly gone on without: retention may end it
+	mayBeNew  bool   // she expects the next start to be empty
+	restoring bool   // a restore, or its rollback, may yet leave new writes in a snapshot only
+
+	overlooksDates bool // so that a run gets to its next fault
 
 	trace []string
 	seen  map[string]int // what has happened, by kind
@@ -109,11 +110,27 @@ func (w *world) anywhere() writes {
 // guarded runs a step, which returns the writes that it may take from their last copy.
 func (w *world) guarded(step func() writes) {
 	before := w.anywhere()
+	was := w.S
 	allowed := step()
+	w.checkDates(was)
 	w.collectStores()
 	if gone := before &^ w.anywhere() &^ allowed; gone != 0 {
 		w.note("gone", gone.id())
 		panic(faultLastCopy)
+	}
+}
+
+// checkDates holds that a take-over's timeline begins with the date of its source.
+func (w *world) checkDates(was *state.State) {
+	for component, held := range w.S.Custody.All() {
+		if !held.TakingOver() || was.Custody.At(component).Attempt.Timeline == held.Timeline {
+			continue
+		}
+		system, service, container := state.SplitCustodyKey(component)
+		source := w.S.Snapshots.At(state.SnapshotKey(system, service, container, held.Attempt.Snapshot))
+		if first, _ := w.S.NewestSnapshot(component, nil); !first.At.Equal(source.At) && !w.overlooksDates {
+			panic(faultRedated)
+		}
 	}
 }
 
@@ -282,7 +299,7 @@ func (w *world) dump(m *machine, component string) state.Snapshot {
 	r := specOf(m, component)
 	id := m.files[component].id()
 	m.store[id] = true
-	w.lastLive[m.files[component]] = w.now
+
 	return state.Snapshot{System: r.System, Service: r.Service, Container: r.Container, Type: r.Container, Node: m.id, ID: id, At: w.now, Encrypted: true}
 }
 
@@ -406,10 +423,6 @@ func (w *world) serve() {
 	if missing := w.expected &^ m.files[component]; missing != 0 && !w.tellsOfLoss() {
 		w.note("missing", missing.id())
 		panic(faultSilent)
-	}
-	newest, _ := w.S.NewestSnapshot(component, nil)
-	if state.WasTakenOver(newest.Timeline) && newest.At.After(w.lastLive[writesIn(newest.ID)]) {
-		panic(faultRedated)
 	}
 	rule := state.CommitRuleOf(w.S, component, m.id)
 	waits := slices.ContainsFunc(rule.Nodes, func(id string) bool { return !w.machine(id).up })

@@ -52,7 +52,7 @@ func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	_, continued := s.NewestSnapshot(component, func(x state.Snapshot) bool {
 		return x.Archive.Lineage == lineage && (x.Timeline == timeline || !state.WasTakenOver(timeline))
 	})
-	return !continued || RestoresUnsaved(s, component)
+	return !continued || s.IsLost(component) || RestoresUnsaved(s, component)
 }
 
 // RestoresUnsaved reports whether a server is returning to a snapshot although no node that is up has a final one of its primary.

@@ -148,9 +148,14 @@ func (s *State) backupsOn(remote, component string) (all Copies) {
 	if have.Generation == 0 || s.Version < CopiesVersion {
 		return nil
 	}
+	// Behind an import or a bad snapshot, a backup has the next best.
+	own, _ := s.NewestOwn(component, func(x Snapshot) bool { return x.Generation <= have.Generation && !x.Bad() })
+	system, service, container := SplitCustodyKey(component)
+	knowsNewest := s.Snapshots.At(SnapshotKey(system, service, container, have.Generation)).ID == have.ID
 	listed := false
 	for key, snap := range s.Snapshots.Refs(component + "/") {
-		isThere := snap.ID == have.ID || snap.Generation == have.Verified
+		isNextBest := knowsNewest && snap.Generation == own.Generation
+		isThere := snap.ID == have.ID || snap.Generation == have.Verified || isNextBest
 		if !isThere || !snap.Encrypted { // nodes read only encrypted ones from a remote
 			continue
 		}
@@ -162,8 +167,7 @@ func (s *State) backupsOn(remote, component string) (all Copies) {
 	if listed {
 		return all
 	}
-	snap := &Snapshot{Generation: have.Generation, ID: have.ID, At: have.Taken}
-	snap.System, snap.Service, snap.Container = SplitCustodyKey(component)
+	snap := &Snapshot{System: system, Service: service, Container: container, Generation: have.Generation, ID: have.ID, At: have.Taken}
 	return append(all, Copy{Kind: CopyBackup, Remote: remote, Snapshot: snap, Unlisted: true, equals: snap.Key()})
 }
 

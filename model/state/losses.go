@@ -53,7 +53,8 @@ type DismissLoss struct {
 	Key string `cbor:"1,keyasint"`
 }
 
-// StartEmpty lets a service begin anew whose data are lost.
+// StartEmpty lets a service begin anew whose data are lost. If a copy is still being tried, it only makes them lost: what that
+// has left on a node must be cleared away before a second one.
 type StartEmpty struct {
 	Component string `cbor:"1,keyasint"`
 	Epoch     uint64 `cbor:"2,keyasint"` // of the custody
@@ -205,7 +206,7 @@ func (t *tx) dismissLoss(c DismissLoss) Result {
 func (s *State) CanStartEmpty(component string) bool {
 	held := s.Custody.At(component)
 	system, service, _ := SplitCustodyKey(component)
-	mayHaveLoaded := func(r Instance) bool { return r.Phase == Restored || r.Phase == Starting }
+	mayHaveLoaded := func(r Instance) bool { return r.Phase == Restoring || r.Phase == Restored || r.Phase == Starting }
 	if s.Version < CopiesVersion || slices.ContainsFunc(s.ServiceInstances(system, service), mayHaveLoaded) {
 		return false
 	}
@@ -216,6 +217,11 @@ func (s *State) CanStartEmpty(component string) bool {
 func (t *tx) startEmpty(c StartEmpty) Result {
 	if !t.s.CanStartEmpty(c.Component) || t.s.Custody.At(c.Component).Epoch != c.Epoch {
 		return refuse(ErrStale, "those data are not lost any more")
+	}
+	if held := t.s.Custody.At(c.Component); !t.s.IsLost(c.Component) {
+		dropTimeline(t.s, c.Component, held.Timeline)
+		putCustody(t.s, c.Component, Custody{LostWith: held.Attempt.From, Epoch: t.index, Timeline: held.Attempt.OldTimeline})
+		return Result{}
 	}
 	for _, database := range t.s.Carried(c.Component) {
 		if !t.s.hasOwnCopy(database) {

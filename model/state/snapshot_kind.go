@@ -8,7 +8,7 @@ type SnapshotKind string
 const (
 	SnapshotRegular    SnapshotKind = "regular"    // a person or a schedule asked for it
 	SnapshotIncidental SnapshotKind = "incidental" // a restore, an upgrade or a move made it
-	SnapshotBystander  SnapshotKind = "bystander"  // the restore of another service made it
+	SnapshotBystander  SnapshotKind = "bystander"  // the restore of another service made it, or a shutdown
 	SnapshotRoutine    SnapshotKind = "routine"    // it only brings a chain up to date
 	SnapshotImported   SnapshotKind = "imported"   // it came from elsewhere, and was never the service's data
 	SnapshotSalvaged   SnapshotKind = "salvaged"   // stale or damaged data, saved before they were deleted

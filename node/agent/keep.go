@@ -10,8 +10,11 @@ import (
 // keepEvery is how often a node looks which snapshots it should take or hold.
 const keepEvery = 5 * time.Second
 
-// gatherSnapshots lets one look find the snapshots that are taken together.
-const gatherSnapshots = 500 * time.Millisecond
+// A look after a new snapshot waits for those that are taken with it, and the longer the more it has to read.
+const (
+	gatherSnapshots = 500 * time.Millisecond
+	perSnapshot     = 2 * time.Millisecond
+)
 
 // keepSnapshots holds copies of what this node should hold.
 func (a *Agent) keepSnapshots(ctx context.Context) {
@@ -31,7 +34,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 			if a.cfg.Replica.State().Counters == s.Counters { // they number the snapshots
 				continue
 			}
-			wait.For(ctx, gatherSnapshots)
+			wait.For(ctx, min(gatherSnapshots+time.Duration(s.Snapshots.Len())*perSnapshot, keepEvery))
 		}
 		s = a.cfg.Replica.State()
 		a.Logins.settle(ctx, s)

@@ -16,7 +16,7 @@ import (
 )
 
 // retrySalvage is the longest pause after an old copy could not be saved.
-const retrySalvage = 10 * time.Minute
+const retrySalvage = time.Hour
 
 // saveOldCopies saves the files that take-overs have left here, as soon as this node is back.
 func (a *Agent) saveOldCopies(ctx context.Context) {
@@ -81,7 +81,10 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it is not stopped
 		return err
 	}
-	d, err := a.dumpReadable(ctx, s, t, data.Ended)
+	d, err := a.cfg.States.DumpUnhurried(ctx, s, t)
+	if data.IsUnreadable(err) {
+		d, err = a.dumpReadable(ctx, s, t, data.Ended)
+	}
 	if errors.As(err, new(*activate.LostError)) {
 		return g.settleLoss(ctx, s, component, "")
 	}

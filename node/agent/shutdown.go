@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -14,7 +15,10 @@ import (
 
 // A machine that shuts down may stay away for longer than take_over. So it passes on what is new first.
 
-const whyShutdown = "before its node shut down"
+const (
+	whyShutdown       = "before its node shut down"
+	retryLastSnapshot = 200 * time.Millisecond
+)
 
 // Handover saves the states of a node that shuts down.
 type Handover struct {
@@ -88,7 +92,12 @@ func (a *Agent) lastSnapshot(ctx context.Context, s *state.State, r state.Instan
 	}
 	d.Snapshot.Why = whyShutdown
 	d.Snapshot.Incidental = true
-	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, false)
+	d.Snapshot.Bystander = true // a reboot must not change what a restore without a number means
+	var snap state.Snapshot
+	wait.Retry(ctx, time.Minute, retryLastSnapshot, func() bool { // this node may just be handing over the lead
+		snap, _, err = a.Catalogue.Add(ctx, d.Snapshot, false)
+		return err == nil || errors.As(err, new(*state.ResultError))
+	})
 	return snap, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -107,6 +108,10 @@ func (l *life) fetch(ctx context.Context, tree string, opts snapshotstore.FetchO
 	}
 	if whole, err := l.store.HasTree(ctx, id); err == nil && whole {
 		return nil
+	}
+	isAway := func(x state.Copy) bool { return x.Snapshot.ID == tree && !x.InReach }
+	if copies := l.State().AllCopies(""); slices.ContainsFunc(copies, isAway) && !copies.Reaches(tree) {
+		return errNoAnswer // no step: it is tried for as long as the holders are down
 	}
 	fetch := func() error {
 		var sources []snapshotstore.Source

@@ -41,6 +41,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 	asked := plan.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
 	out.States = append(out.States, n.forgetLost(r.Context(), req, asked)...)
 	out.Snapshots, err = n.dropBeyond(r.Context(), req, asked, before, out.States)
+	out.Kept = append(out.Kept, sparedStrays(n.known.State(), req, out.Snapshots)...)
 	return out, err
 }
 
@@ -158,4 +159,17 @@ func ending(s *state.State, asked plan.Collection, found []api.CollectedState) [
 		}
 	}
 	return components
+}
+
+// sparedStrays names those that --strays leaves.
+func sparedStrays(s *state.State, req api.GCRequest, dropped []api.DroppedSnapshot) (kept []api.KeptCopy) {
+	for _, snap := range s.Snapshots.Prefix(req.System + "/") {
+		isAsked := req.Strays && (len(req.Services) == 0 || slices.Contains(req.Services, snap.Service))
+		goes := slices.ContainsFunc(dropped, func(x api.DroppedSnapshot) bool { return x.ID == snap.ID && x.Generation == snap.Generation })
+		if isAsked && !goes && plan.HasLostWrites(s, snap) {
+			kept = append(kept, api.KeptCopy{Service: snap.Service, Container: snap.Container, Node: s.NodeName(snap.Node),
+				Why: fmt.Sprintf("stray snapshot %d has writes that the service lacks, and that problem is still open", snap.Generation)})
+		}
+	}
+	return kept
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"path"
-	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -116,7 +116,7 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for component, held := range s.Custody.Prefix(req.System + "/" + req.Service + "/") {
+	for component := range s.Custody.Refs(req.System + "/" + req.Service + "/") {
 		if !s.CanStartEmpty(component) {
 			continue
 		}
@@ -124,19 +124,38 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		if req.DryRun {
 			return p, nil
 		}
-		// Otherwise it could start on what a move has left behind.
-		old := n.askAllForGarbage(r, api.GCRequest{System: req.System, Services: []string{req.Service}})
-		if i := slices.IndexFunc(old.States, func(x api.CollectedState) bool { return x.Error != "" }); i >= 0 {
-			return nil, fmt.Errorf("the old copy of %s on %s is in the way: %s", req.Service, old.States[i].Node, old.States[i].Error)
-		}
-		if err := n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: held.Epoch}); err != nil {
+		if err := n.startEmpty(r, s, component); err != nil {
 			return nil, err
 		}
 		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "it starts empty, by request"})
 		return p, nil
 	}
 	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s has no service %q whose data are lost", req.System, req.Service),
-		Hint: "Data count as lost once their node is removed. See isonomia status."}
+		Hint: "Data count as lost once their node is removed, and no copy is being loaded. See isonomia status."}
+}
+
+func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (err error) {
+	if !s.IsLost(component) {
+		if err := n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: s.Custody.At(component).Epoch}); err != nil {
+			return err
+		}
+		if s, err = n.cfg.Replica.Read(r.Context()); err != nil {
+			return err
+		}
+	}
+	// Otherwise it could start on old files.
+	system, service, _ := state.SplitCustodyKey(component)
+	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.whyDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
+		if a.Err != nil && plan.Hosts(s, a.Node, component) {
+			return fmt.Errorf("ask %s for an old copy of %s: %w", s.NodeName(a.Node), service, a.Err)
+		}
+		for _, old := range a.Value.States {
+			if old.Error != "" {
+				return fmt.Errorf("the old copy of %s on %s is in the way: %s", service, old.Node, old.Error)
+			}
+		}
+	}
+	return n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: s.Custody.At(component).Epoch})
 }
 
 func emptyPlan(s *state.State, component string) api.ActionPlan {

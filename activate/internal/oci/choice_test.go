@@ -48,7 +48,7 @@ func TestChoice(t *testing.T) {
 		expect("nothing has changed", runc, 0, nil)
 		install(runc, ErrRuntimeFails)
 		expect("runc is broken", crun, 2, ErrRuntimeFails)
-		install(crun, unix.ENOSPC)
+		install(crun, errors.New("mkdir: No space left on device"))
 		expect("the disk is full", "", 2, ErrUndecided)
 		faults[crun] = nil
 		expect("at once", "", 0, ErrUndecided)
