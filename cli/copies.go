@@ -28,6 +28,8 @@ func nameOfCopy(x api.DataCopy) string {
 	switch {
 	case x.Kind == api.CopyLive:
 		return "live data"
+	case x.Kind == api.CopyOld && x.Only:
+		return "old copy, maybe with lost writes"
 	case x.Kind == api.CopyOld:
 		return "old copy"
 	case x.Kind == api.CopyBackup:
@@ -64,7 +66,7 @@ func (c *console) showCopies(ctx context.Context, client *api.Client, system, se
 	case c.json:
 		err = printList(c, list)
 	case len(list) == 0:
-		c.sayf("There are no managed data.")
+		c.sayf("No copy is known. If data were lost: isonomia snapshots import --help, or isonomia restore --help for --empty")
 	default:
 		_, err = fmt.Fprint(c.out, renderCopies(list, c.now(), c.paint(), c.wrapWidth()))
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -290,5 +291,9 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), oneLine(strings.Join(others, ", "))))
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
+	if op.deleteState {
+		whose := cmp.Or(oneLine(strings.Join(op.req.Services, ", ")), "all these services")
+		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept.", whose)
+	}
 	return op.confirm(ctx, question)
 }

@@ -27,6 +27,10 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 		if err != nil { // an older agent has no plans
 			break
 		}
+		if shown.Lost && len(wanted) == 1 {
+			req.Generation = shown.Generation
+			return c.confirm(ctx, oneLine(shown.Summary+ageNote(shown.At, c.now())+"?"))
+		}
 		if req.TakeOver { // a number would forbid a fall-back, and undo newer writes if the node is back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
 			return c.confirm(ctx, takeOverQuestion(shown, c.now()))

@@ -53,7 +53,8 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 var salvageStatuses = map[api.SalvageStatus]string{
 	api.SalvageMissing: "missing",
 	api.SalvageFetched: "brought back",
-	api.SalvageTaken:   "has a file of this name",
+	api.SalvagePresent: "present",
+	api.SalvageTaken:   "has another version",
 	api.SalvageJournal: "left out: a database's journal",
 }
 

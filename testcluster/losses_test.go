@@ -87,7 +87,7 @@ func TestLostWritesAreToldAndFetched_Long(t *testing.T) {
 	says(t, cli(t, a.home, "gc", "--strays", "--yes"), 0, "that problem is still open")
 	says(t, cli(t, a.home, "snapshots", "salvage", "album", "../c"), ExitFailed, "nothing of its own")
 	says(t, cli(t, a.home, "snapshots", "salvage", "album", "new/"), 0, "brought back", "1 missing file")
-	deployed(t, cli(t, a.home, "snapshots", "salvage", "album", "."))
+	says(t, cli(t, a.home, "snapshots", "salvage", "album", "."), 0, "present", "has another version", "journal")
 	says(t, a.shell("echo : * : $(cat new/* index)"), 0, ": c index new : photo photo three")
 	deployed(t, cli(t, a.home, "snapshots", "salvage", "album", "--dismiss"))
 	a.lacksProblem("writes_lost")
@@ -98,7 +98,7 @@ func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 	a := startAlbum(t, 1)
 	dead := a.c.Node(1)
 	for _, pins := range []string{`"n2"`, `"n2", "n3"`} {
-		model := strings.Replace(fmt.Sprintf(albumModel, 1, pins), "copies = 1", "offsite = false", 1)
+		model := strings.NewReplacer("copies = 1", "offsite = false", "album", "drafts").Replace(fmt.Sprintf(albumModel, 1, pins))
 		deployed(t, a.home.DeployDir(writeModel(t, map[string]string{"services.hcl": model}, nil), "--system", "bare"))
 	}
 	deployed(t, cli(t, a.home, "exec", "--system", "default", "album", "--", "sh", "-c", `echo one > "$STATE_DIRECTORY/index"`))
@@ -111,6 +111,6 @@ func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 	says(t, cli(t, a.home, "restore", "--system", "default", "album", "--empty", "--yes"), ExitFailed, "whose data are lost")
 
 	awaitOutput(t, a.home, "waits: its data were lost with "+dead.Name, "status", "--system", "bare", "--json")
-	deployed(t, cli(t, a.home, "restore", "--system", "bare", "album", "--empty", "--yes"))
-	a.insist("exec", "--system", "bare", "album", "--", "true")
+	deployed(t, cli(t, a.home, "restore", "--system", "bare", "drafts", "--empty", "--yes"))
+	a.insist("exec", "--system", "bare", "drafts", "--", "true")
 }

@@ -30,8 +30,9 @@ func (e *examination) checkLosses(system string) {
 func lostData(s *state.State, component string) Problem {
 	system, service, _ := state.SplitCustodyKey(component)
 	node := s.Custody.At(component).LostWith
-	p := Problem{Code: DataLost, System: system, Service: service, Since: s.Removed.At(node).At, Hint: "isonomia snapshots " + service}
-	outlook := "it waits for a restore, from a snapshot or with --empty"
+	list := "isonomia snapshots --copies " + service
+	p := Problem{Code: DataLost, System: system, Service: service, Since: s.Removed.At(node).At, Hint: list}
+	outlook := "it waits for a restore, from a stray snapshot or an import, or with --empty"
 	if best, _ := s.Successor(component, node); best.Unlisted {
 		outlook = fmt.Sprintf("remote %s has a backup of %s", best.Remote, clock(best.At))
 		p.Hint = reconcile.FromBackupCommand(service, best)
@@ -41,7 +42,7 @@ func lostData(s *state.State, component string) Problem {
 	}
 	if !isPlaced(s, system, service) {
 		p.Severity = Warning
-		p.Hint = "isonomia snapshots " + service
+		p.Hint = list
 	}
 	p.Message = fmt.Sprintf("the data of %s were lost with %s: %s", service, s.NodeName(node), outlook)
 	return p

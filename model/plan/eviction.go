@@ -69,9 +69,13 @@ func MayEvict(s *state.State, node string, snap state.Snapshot) bool {
 
 // servesNextTakeOver reports whether a snapshot is the one that copies are for, or the verified one behind it.
 func servesNextTakeOver(s *state.State, snap state.Snapshot) bool {
-	first, _ := s.NewestOwn(snap.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() })
-	verified, _ := s.NewestOwn(snap.CustodyKey(), isVerified)
-	return s.PolicyOf(snap.CustodyKey()).Copies > 1 && (snap.ID == first.ID || snap.ID == verified.ID)
+	if s.PolicyOf(snap.CustodyKey()).Copies == 1 {
+		return false
+	}
+	copies := s.Copies(snap.CustodyKey()).Where(func(x state.Copy) bool { return x.Loads() && !x.Wanted })
+	first, _ := copies.Best(state.Copy.Loads)
+	verified, _ := copies.Best(func(x state.Copy) bool { return isVerified(*x.Snapshot) })
+	return snap.ID == first.Snapshot.ID || snap.ID == verified.Snapshot.ID
 }
 
 // OldPackage is a package that only a rollback over several deployments would need.

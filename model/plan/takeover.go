@@ -100,6 +100,9 @@ func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 	if node == "" {
 		return fmt.Sprintf("its state goes on from snapshot %d of the backup, of %s", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 	}
+	if s.Nodes.At(node).Saved[snap.CustodyKey()] == snap.Key() {
+		return fmt.Sprintf("it continues from snapshot %d, which has all writes up to the shutdown of %s", snap.Generation, s.NodeName(node))
+	}
 	return fmt.Sprintf("its state goes on from snapshot %d, of %s: what was written after that is on %s only",
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }

@@ -53,7 +53,8 @@ func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
 // service has left its timeline, for retention will drop it. But only a node that hosts the service may record an id twice.
 func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
 	copies := s.Copies(r.CustodyKey())
-	if plan.Hosts(s, r.Node, r.CustodyKey()) {
+	loss, _ := s.AwaitedLoss(r.CustodyKey(), r.Node)
+	if wentOnFromIt := loss.Base == id; !wentOnFromIt && plan.Hosts(s, r.Node, r.CustodyKey()) {
 		timeline := s.Custody.At(r.CustodyKey()).Timeline
 		copies = copies.Where(func(x state.Copy) bool { return x.Snapshot.Kind().IsStray() || x.Snapshot.Timeline == timeline })
 	}

@@ -30,6 +30,8 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		case !r.Managed:
 			return r, &Refusal{Message: service + " has no managed state", Hint: "Only the data of a service with a state block get snapshots. Add one to its model."}
 		case r.Obsolete:
+		case s.IsLost(r.CustodyKey()):
+			return r, noCopyLeft(r)
 		case r.Phase == state.Active || r.Phase == state.Sleeping:
 			return r, nil
 		default:
@@ -93,11 +95,19 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 		return *best.Snapshot, nil
 	}
 	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
-	if err == nil && !snap.Kind().ServesTakeOver() {
+	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {
+		return snap, noCopyLeft(r)
+	}
+	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
 			Hint: "To continue from that one: " + restoreCommand(snap) + " --take-over"}
 	}
 	return snap, err
+}
+
+func noCopyLeft(r state.Instance) error {
+	return &Refusal{Message: fmt.Sprintf("the data of %s were lost with their node", r.Service),
+		Hint: fmt.Sprintf("Restore a stray by its number, or an archive after isonomia snapshots import %s FILE. To begin anew, restore with --empty.", r.Service)}
 }
 
 // needsTarget refuses to restore a running server to the end of its archive, which has the mistake that is to be undone.

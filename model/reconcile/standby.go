@@ -49,8 +49,9 @@ func MaySwitchOver(s *state.State, component, to string) bool {
 // on without them: from a snapshot in a take-over, or from nothing.
 func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	timeline := s.Custody.At(component).Timeline
-	_, continued := s.NewestSnapshot(component, func(x state.Snapshot) bool {
-		return x.Archive.Lineage == lineage && (x.Timeline == timeline || !state.WasTakenOver(timeline))
+	_, continued := s.Copies(component).Best(func(x state.Copy) bool {
+		leadsToPresent := x.Snapshot.Timeline == timeline || !state.WasTakenOver(timeline)
+		return x.IsStored() && x.Snapshot.Archive.Lineage == lineage && leadsToPresent
 	})
 	return !continued || s.IsLost(component) || RestoresUnsaved(s, component)
 }

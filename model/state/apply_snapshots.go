@@ -29,6 +29,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Archive = keptArchive(s, snap.Archive)
 	snap.Contents = contentsOf(s, snap)
 	snap.Volume = volumeLabel(s, snap.CustodyKey())
+	endLossesIn(s, snap)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := lastSnapshotNumber(s, snap.CustodyKey())
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {

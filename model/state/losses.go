@@ -140,6 +140,16 @@ func forgetLoss(s *State, component, node string) {
 	}
 }
 
+// endLossesIn ends the losses whose stray has become the service's data, by a restore.
+func endLossesIn(s *State, snap Snapshot) {
+	for _, l := range s.LossesOf(snap.CustodyKey()) {
+		stray := s.Snapshots.At(SnapshotKey(snap.System, snap.Service, snap.Container, l.Stray))
+		if stray.ID == snap.ID && snap.Kind().ServesTakeOver() {
+			s.Losses = s.Losses.Delete(l.Key())
+		}
+	}
+}
+
 // followLosses runs after each command. It notes files that can no longer be saved, and ends losses whose stray a person has dropped.
 func (t *tx) followLosses() {
 	for _, l := range t.s.Losses.All() {

@@ -19,6 +19,8 @@ type ActionPlan struct {
 	Promotion *Promotion `json:"promotion,omitempty"`
 	// At is the time of the data of Generation.
 	At time.Time `json:"at,omitzero"`
+	// Lost says that a restore has no present data to keep.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // PlanDrain returns what Drain would do, or its refusal.

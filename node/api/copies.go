@@ -62,9 +62,10 @@ type Salvage struct {
 
 // SalvagedFile is a file that the snapshot has anew or changed.
 type SalvagedFile struct {
-	Path   string        `json:"path"`
-	Size   int64         `json:"size"` // bytes
-	Status SalvageStatus `json:"status"`
+	Path     string        `json:"path"`
+	Size     int64         `json:"size"` // bytes
+	Status   SalvageStatus `json:"status"`
+	Modified time.Time     `json:"modified"`
 }
 
 // SalvageStatus says how a file of a snapshot stands to the service's present data.
@@ -74,7 +75,8 @@ type SalvageStatus string
 const (
 	SalvageMissing SalvageStatus = "missing" // it can be brought back
 	SalvageFetched SalvageStatus = "fetched" // by this request
-	SalvageTaken   SalvageStatus = "taken"   // the service has a file of that name
+	SalvagePresent SalvageStatus = "present" // the service has it, by its size and time
+	SalvageTaken   SalvageStatus = "taken"   // the service has another file of that name
 	SalvageJournal SalvageStatus = "journal" // it would damage the database beside it
 )
 

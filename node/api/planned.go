@@ -11,7 +11,8 @@ import (
 func (plan *GC) Allows(c CollectedState) bool {
 	return plan == nil || slices.ContainsFunc(plan.States, func(shown CollectedState) bool {
 		samePlace := shown.Service == c.Service && shown.Container == c.Container && shown.Node == c.Node
-		return samePlace && (shown.Last || !c.Last) && (shown.Damaged || !c.Damaged)
+		usedSince := c.At.After(shown.At)
+		return samePlace && !usedSince && (shown.Last || !c.Last) && (shown.Damaged || !c.Damaged)
 	})
 }
 

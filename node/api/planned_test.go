@@ -1,16 +1,20 @@
 package api
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestGCKeepsToItsPlan(t *testing.T) {
 	t.Parallel()
 	old := CollectedState{Service: "db", Node: "n1"}
 	plan := &GC{States: []CollectedState{old, {Service: "files", Node: "n2", Last: true, Erased: true}}, Snapshots: []DroppedSnapshot{{Service: "db", Generation: 1, ID: "a"}}}
 	for c, want := range map[CollectedState]bool{
-		old:                                     true,
-		{Service: "db", Node: "n2"}:             false,
-		{Service: "db", Node: "n1", Last: true}: false,
-		{Service: "db", Node: "n1", Damaged: true}: false,
+		old: true,
+		{Service: "db", Node: "n1", At: time.Unix(1, 0)}: false,
+		{Service: "db", Node: "n2"}:                      false,
+		{Service: "db", Node: "n1", Last: true}:          false,
+		{Service: "db", Node: "n1", Damaged: true}:       false,
 	} {
 		if plan.Allows(c) != want || !(*GC)(nil).Allows(c) {
 			t.Errorf("%+v: want %t", c, want)

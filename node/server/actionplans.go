@@ -140,6 +140,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 	p.Generation = snap.Generation
 	p.At = snap.At
+	p.Lost = d.Present == reconcile.LostAlready
 	if snap.Bad() {
 		p.warnf("snapshot %d has failed its verification: %s", snap.Generation, snap.Verification.Reason)
 	}

@@ -29,7 +29,9 @@ func (n *Server) describe(snap state.Snapshot) api.Snapshot {
 		out.Verification = agent.DescribeVerification(s, snap.Verification)
 	}
 	for _, id := range snap.Holders {
-		out.Holders = append(out.Holders, s.NodeName(id))
+		if !s.Removed.Has(id) {
+			out.Holders = append(out.Holders, s.NodeName(id))
+		}
 	}
 	slices.Sort(out.Holders)
 	return out

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -45,7 +46,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 	}
 	defer root.Close()
 	for i := range files {
-		files[i].Status = statusIn(root, files[i].Path) // of all first: a database that is brought back needs its journal
+		files[i].Status = statusIn(root, files[i]) // of all first: a database that is brought back needs its journal
 	}
 	for i := range files {
 		f := &files[i]
@@ -68,12 +69,15 @@ func isBelow(file, dir string) bool {
 	return dir == "." || file == dir || strings.HasPrefix(file, dir+"/")
 }
 
-func statusIn(root *os.Root, file string) api.SalvageStatus {
-	if _, err := root.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
+func statusIn(root *os.Root, f api.SalvagedFile) api.SalvageStatus {
+	switch found, err := root.Lstat(f.Path); {
+	case err == nil && found.Size() == f.Size && found.ModTime().Equal(f.Modified):
+		return api.SalvagePresent
+	case !errors.Is(err, fs.ErrNotExist):
 		return api.SalvageTaken
 	}
 	for _, suffix := range journalSuffixes {
-		if database, is := strings.CutSuffix(file, suffix); is && statusIn(root, database) == api.SalvageTaken {
+		if _, err := root.Lstat(strings.TrimSuffix(f.Path, suffix)); err == nil {
 			return api.SalvageJournal
 		}
 	}
@@ -94,7 +98,7 @@ func (d *Store) changedFiles(ctx context.Context, s *state.State, base, stray st
 	}
 	err := d.cfg.Objects.DiffState(ctx, roots[0], roots[1], func(c snapshotstore.Change) error {
 		if c.New != nil && c.New.Kind != tree.Dir {
-			files = append(files, api.SalvagedFile{Path: c.Path, Size: int64(c.New.Size)})
+			files = append(files, api.SalvagedFile{Path: c.Path, Size: int64(c.New.Size), Modified: time.Unix(c.New.Time.Sec, int64(c.New.Time.Nsec)).UTC()})
 		}
 		return nil
 	})
