@@ -246,6 +246,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 
 	gone := c.Node((slices.Index(c.Nodes(), holder) + 1) % 3)
 	c.AwaitVoters(3)
+	deployed(t, cli(t, holder, "undeploy", "cache", "--yes")) // its only copy may be there, and it would wait
 	awaitOutput(t, holder, "isonomia backup remote set s3 --login", "remove", gone.Name, "--yes")
 	gone.PowerOff() // a leader that is too slow to hand over is cut off, and does not end by itself
 	awaitRemoteProblem(t, holder, "remote_login_exposed")
