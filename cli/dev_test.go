@@ -223,7 +223,7 @@ func TestDevSaysWhyAnAgentEnded(t *testing.T) {
 		said, tmp, stop := startDev(t, "fails "+name, "--nodes", "2")
 		said.await(t, "Ending the cluster.")
 		said.await(t, "isonomia: agent "+name+" has ended: exit status 1")
-		wantContains(t, said.String(), "  | agent: port 7878 is taken by sshd (pid 1)")
+		said.await(t, "  | agent: port 7878 is taken by sshd (pid 1)")
 		if code := stop(); code != 1 {
 			t.Errorf("exit code %d:\n%s", code, said)
 		}
