@@ -8,7 +8,7 @@ import (
 )
 
 func TestReplicaMayBeNewest(t *testing.T) {
-	chain := state.Snapshot{System: "s", Service: "postgres", Container: "postgresql", Generation: 1}
+	chain := state.Snapshot{System: "s", Service: "postgres", Container: "postgresql", Generation: 1, Of: 1, Remote: "far"}
 	chain.Archive.Lineage = "ours"
 	takenOver := state.TakenOver(9, chain)
 	for _, c := range []struct {
@@ -31,7 +31,7 @@ func TestReplicaMayBeNewest(t *testing.T) {
 }
 
 func TestReplicaIsNewestIfThePrimaryDiesDuringARestore(t *testing.T) {
-	chain := state.Snapshot{ID: "wanted", System: "shop", Service: "pg", Of: 1, Generation: 1, Archive: state.Archive{Chain: "a", Lineage: "l"}}
+	chain := state.Snapshot{ID: "wanted", System: "shop", Service: "pg", Of: 1, Generation: 1, Remote: "far", Archive: state.Archive{Chain: "a", Lineage: "l"}}
 	s, server := &state.State{}, chain.CustodyKey()
 	s.Snapshots, s.Custody = s.Snapshots.Set(chain.Key(), chain), s.Custody.Set(server, state.Custody{Snapshot: chain.ID, Timeline: "restored"})
 	if !reconcile.ReplicaMayBeNewest(s, server, "l") {
