@@ -152,7 +152,11 @@ func renderGC(w io.Writer, gc api.GC, now time.Time) {
 		fmt.Fprintln(w, oneLine(line))
 	}
 	for _, k := range gc.Kept {
-		fmt.Fprintln(w, oneLine(fmt.Sprintf("data of %s on %s are kept: %s", k.Service, k.Node, k.Why)))
+		line := fmt.Sprintf("data of %s on %s are kept: %s", k.Service, k.Node, k.Why)
+		if k.Node == "" {
+			line = fmt.Sprintf("a snapshot of %s is kept: %s", k.Service, k.Why)
+		}
+		fmt.Fprintln(w, oneLine(line))
 	}
 	var services []string
 	dropped := map[string][]string{}

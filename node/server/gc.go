@@ -161,13 +161,13 @@ func ending(s *state.State, asked plan.Collection, found []api.CollectedState) [
 	return components
 }
 
-// sparedStrays names those that --strays leaves.
+// sparedStrays names those that --strays leaves. They are no files on one node.
 func sparedStrays(s *state.State, req api.GCRequest, dropped []api.DroppedSnapshot) (kept []api.KeptCopy) {
 	for _, snap := range s.Snapshots.Prefix(req.System + "/") {
 		isAsked := req.Strays && (len(req.Services) == 0 || slices.Contains(req.Services, snap.Service))
 		goes := slices.ContainsFunc(dropped, func(x api.DroppedSnapshot) bool { return x.ID == snap.ID && x.Generation == snap.Generation })
 		if isAsked && !goes && plan.HasLostWrites(s, snap) {
-			kept = append(kept, api.KeptCopy{Service: snap.Service, Container: snap.Container, Node: s.NodeName(snap.Node),
+			kept = append(kept, api.KeptCopy{Service: snap.Service, Container: snap.Container,
 				Why: fmt.Sprintf("stray snapshot %d has writes that the service lacks, and that problem is still open", snap.Generation)})
 		}
 	}
