@@ -113,4 +113,5 @@ func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 	awaitOutput(t, a.home, "waits: its data were lost with "+dead.Name, "status", "--system", "bare", "--json")
 	deployed(t, cli(t, a.home, "restore", "--system", "bare", "drafts", "--empty", "--yes"))
 	a.insist("exec", "--system", "bare", "drafts", "--", "true")
+	deployed(t, cli(t, a.home, "undeploy", "--system", "bare", "--yes")) // the invariants know one system
 }
