@@ -20,7 +20,7 @@ func (s *sim) recordLosses() {
 	s.accept(state.ClaimRemote{Name: system, Revision: s.state.Remotes.At(system).Revision})
 	s.accept(state.RecordTask{Name: system, Claim: s.state.Remotes.At(system).Claim, Copies: map[string]state.OffsiteCopy{component: plan.CopyOf([]state.Snapshot{snap})}})
 
-	s.accept(state.SwitchOff{ID: a, Epoch: 1, Saved: map[string]string{component: snap.Key(), "no/such/state": snap.Key()}})
+	s.accept(state.SwitchOff{ID: a, Epoch: 1, Saved: &state.SavedStates{Snapshots: map[string]string{component: snap.Key(), "no/such/state": snap.Key()}}})
 	s.accept(state.TakeOver{System: system, Service: snap.Service, Container: snap.Container, Node: a, Epoch: 2, Snapshot: 1, At: s.now.Add(time.Hour)})
 	loss := s.state.LossesOf(component)[0]
 	snap.ID = "newer"

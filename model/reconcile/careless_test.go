@@ -225,7 +225,7 @@ func (o *owner) shutDown() {
 	}
 	off := state.SwitchOff{ID: r.Node, Epoch: o.S.Nodes.At(r.Node).Epoch}
 	if plan.SavesAtShutdown(o.S, r) {
-		off.Saved = map[string]string{r.CustodyKey(): o.snapshot(o.machine(r.Node), r.CustodyKey())}
+		off.Saved = &state.SavedStates{Snapshots: map[string]string{r.CustodyKey(): o.snapshot(o.machine(r.Node), r.CustodyKey())}}
 	}
 	for _, m := range o.machines {
 		if o.acts(m) && o.rng.IntN(4) > 0 {

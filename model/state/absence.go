@@ -27,8 +27,13 @@ type ComeBack struct {
 type SwitchOff struct {
 	ID    string `cbor:"1,keyasint"`
 	Epoch uint64 `cbor:"2,keyasint"`
-	// Saved has, by component, the key of the snapshot that the node took after the stop. Since Version 17.
-	Saved map[string]string `cbor:"3,keyasint,omitempty" json:",omitempty"`
+	// Saved is nil if the node has saved nothing. Since Version 17.
+	Saved *SavedStates `cbor:"3,keyasint,omitempty" json:",omitempty"`
+}
+
+// SavedStates has, by component, the key of the snapshot that a node took after the stop.
+type SavedStates struct {
+	Snapshots map[string]string `cbor:"1,keyasint,omitempty"`
 }
 
 func (GoAway) command()    {}
@@ -107,7 +112,9 @@ func (t *tx) switchOff(c SwitchOff) Result {
 		return refused
 	}
 	n.Off, n.Down, n.Fenced, n.Away, n.BackBy, n.Epoch = true, true, true, 0, time.Time{}, n.Epoch+1
-	n.Saved = maps.Clone(c.Saved)
+	if c.Saved != nil {
+		n.Saved = maps.Clone(c.Saved.Snapshots)
+	}
 	maps.DeleteFunc(n.Saved, func(component, key string) bool {
 		return t.s.Version < CopiesVersion || t.s.Custody.At(component).Node != n.ID || !t.s.Snapshots.Has(key)
 	})

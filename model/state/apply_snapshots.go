@@ -74,9 +74,6 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 			return
 		}
 	}
-	if s.Version >= CopiesVersion && WasTakenOver(c.Timeline) { // the age of the data limits the next take-over
-		at = snap.At
-	}
 	snap.Worth = ""
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false

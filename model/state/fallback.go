@@ -109,6 +109,9 @@ func firstAttempt(held Custody, node string, snap Snapshot, at time.Time) Attemp
 // attempt gives custody to a snapshot, on a new timeline.
 func (t *tx) attempt(a Attempt, snap Snapshot, at time.Time) Result {
 	a.Timeline, a.Snapshot = TakenOver(t.index, snap), snap.Generation
+	if t.s.Version >= CopiesVersion { // the age of the data limits the next take-over
+		at = snap.At
+	}
 	setCustody(t.s, snap.CustodyKey(), Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: a.Timeline, Attempt: a}, at)
 	return Result{Value: a.Timeline}
 }

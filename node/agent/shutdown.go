@@ -26,7 +26,7 @@ type Handover struct {
 
 	mu    sync.Mutex
 	left  time.Duration     // of its patience
-	saved map[string]string // see state.SwitchOff
+	saved map[string]string // see state.SavedStates
 }
 
 // Handover returns one that delays the shutdown by patience at most; nil if no state here needs one.
@@ -102,7 +102,7 @@ func (a *Agent) lastSnapshot(ctx context.Context, s *state.State, r state.Instan
 }
 
 // Await waits until the snapshots are elsewhere too, and returns state.SwitchOff.Saved.
-func (h *Handover) Await(ctx context.Context) map[string]string {
+func (h *Handover) Await(ctx context.Context) *state.SavedStates {
 	ctx, cancel := context.WithTimeout(ctx, h.left)
 	defer cancel()
 	cfg := h.agent.cfg
@@ -117,7 +117,7 @@ func (h *Handover) Await(ctx context.Context) map[string]string {
 	if cfg.Replica.State().Version < state.CopiesVersion {
 		return nil
 	}
-	return h.saved
+	return &state.SavedStates{Snapshots: h.saved}
 }
 
 func (h *Handover) unsent() (services []string) {
