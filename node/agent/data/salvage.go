@@ -111,10 +111,6 @@ func (d *Store) addFile(ctx context.Context, snap state.Snapshot, file string, r
 	var exporting sync.WaitGroup
 	defer exporting.Wait()
 	defer r.Close()
-	exporting.Go(func() {
-		w.CloseWithError(d.read(ctx, snap, func(from snapshotstore.Contents, id snapshotstore.ID) error {
-			return from.ExportPart(ctx, id, file, w)
-		}))
-	})
+	exporting.Go(func() { w.CloseWithError(d.Export(ctx, snap, file, w)) })
 	return filecopy.Add(r, root)
 }
