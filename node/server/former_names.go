@@ -42,8 +42,8 @@ func (n *Server) withOwnSnapshot(r *http.Request, req api.RestoreRequest) (api.R
 	if _, err := decideRestore(s, req); err != nil {
 		return req, err
 	}
-	if !(api.RestoreSource{Generation: req.Generation}).IsNoWorseThan(req.Planned) { // the copy's number will not tell
-		return req, outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
+	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // the copy's number will not tell
+		return req, err
 	}
 	snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, FromComponent: former})
 	req.Generation = snap.Generation

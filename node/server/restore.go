@@ -63,8 +63,8 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	if p.Method == reconcile.RestoreByPromotion {
 		source.Promotion = apiPromotion(s, p.Heir)
 	}
-	if !source.IsNoWorseThan(req.Planned) {
-		return api.Restored{}, outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
+	if err := checkAsPlanned(req, source); err != nil {
+		return api.Restored{}, err
 	}
 	return rpc.On(ctx, callRestore, n.nodes, cmp.Or(p.LedBy, n.id.ID), req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
 		switch p.Method {
@@ -111,4 +111,12 @@ func checkAdaptation(then *state.State, system string, concerns func(component s
 	in, _ := then.Intent(system, then.Systems.At(system).Intent)
 	m, _ := plan.ComposeIntent(ParseModel, then, in) // the leader reports a model that cannot be composed
 	return checkLoads(then, slices.DeleteFunc(m.Instances, func(r state.InstanceSpec) bool { return !concerns(r.CustodyKey()) }), nil)
+}
+
+// checkAsPlanned refuses a source that is worse than the one that the user agreed to.
+func checkAsPlanned(req api.RestoreRequest, source api.RestoreSource) error {
+	if source.IsNoWorseThan(req.Planned) {
+		return nil
+	}
+	return outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
 }
