@@ -29,6 +29,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Archive = keptArchive(s, snap.Archive)
 	snap.Contents = contentsOf(s, snap)
 	snap.Volume = volumeLabel(s, snap.CustodyKey())
+	snap.Cut = keptCut(s, snap)
 	endLossesIn(s, snap)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := lastSnapshotNumber(s, snap.CustodyKey())
@@ -44,6 +45,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		}
 		if snap.Kind().ServesTakeOver() {
 			last.Contents = snap.Contents
+			last.Cut = last.Cut.extendedBy(snap.Cut)
 		}
 		if last.Remote = cmp.Or(snap.Remote, last.Remote); snap.Remote == "" || slices.Contains(snap.Holders, snap.Node) {
 			last.Holders = withHolder(last.Holders, snap.Node)
@@ -78,6 +80,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
 	snap.Archive = Archive{} // the restored data begin a chain of their own
+	snap.Cut = Cut{Pause: snap.Cut.Pause}
 	snap.Timeline, snap.Of, snap.Before = c.Timeline, s.Systems.At(snap.System).Generation, 0
 	addSnapshot(s, snap)
 }

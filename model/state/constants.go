@@ -92,6 +92,9 @@ const ImageServerVersion = 16
 // CopiesVersion is the first version of State in which a backup counts as a copy, and data that were lost are remembered.
 const CopiesVersion = 17
 
+// ApplicationVersion is the first version of State in which the stores of an application stay together, and are cut at one moment.
+const ApplicationVersion = 18
+
 // maxLosses is how many losses of one component are remembered.
 const maxLosses = 20
 

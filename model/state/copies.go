@@ -276,6 +276,9 @@ func (s *State) Successor(component, node string) (Copy, bool) {
 			best = former
 		}
 	}
+	if best.Component == component {
+		best = s.InStep(best, node, func(x Copy) bool { return x.Node != node && x.Loads() })
+	}
 	return best, best.Kind != ""
 }
 

@@ -111,6 +111,8 @@ type Snapshot struct {
 	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume for which its server stood in: see DataSet. Since Version 17.
 	Volume string `cbor:"50,keyasint,omitempty" json:",omitempty"`
+	// Cut is its moment among the stores of its application.
+	Cut Cut `cbor:"60,keyasint,omitzero" json:",omitzero"`
 }
 
 // Key orders snapshots by component and generation.

@@ -42,11 +42,15 @@ func (s *State) hasFilesBesides(component, node string) bool {
 
 // inherit passes each state that depended on a removed node to its best copy. was is that node's last record.
 func (t *tx) inherit(was Node, at time.Time) {
+	asked := t.s
+	if t.s.Version >= ApplicationVersion { // all stores choose their moment before any has left
+		asked = new(*t.s)
+	}
 	for key, held := range t.s.Custody.All() {
 		if held.Carrier != "" || !t.s.DependsOn(key, was.ID) {
 			continue
 		}
-		best, _ := t.s.Successor(key, was.ID)
+		best, _ := asked.Successor(key, was.ID)
 		switch {
 		case best.IsReplica():
 			t.handOver(key, best.Node)

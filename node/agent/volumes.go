@@ -19,6 +19,7 @@ import (
 type volumeCopy struct {
 	volume state.Instance
 	dumped data.Dumped
+	finish func(context.Context) (data.Dumped, error)
 }
 
 // lockGroup returns r's snapshot group, once no other snapshot of it is under way.
@@ -41,7 +42,7 @@ func (a *Agent) snapshotVolumes(ctx context.Context, r state.Instance, group []s
 		}
 		switch {
 		case err == nil:
-			copies, users = append(copies, volumeCopy{v, warm}), append(users, s.UsersOf(v.InstanceSpec)...)
+			copies, users = append(copies, volumeCopy{volume: v, dumped: warm}), append(users, s.UsersOf(v.InstanceSpec)...)
 		case v.Key == r.Key:
 			return t, err
 		default: // one volume's trouble must not leave the others without snapshots
@@ -50,6 +51,14 @@ func (a *Agent) snapshotVolumes(ctx context.Context, r state.Instance, group []s
 	}
 	slices.Sort(users)
 	t.Pause, err = a.whileFrozen(ctx, r, slices.Compact(users), func(ctx context.Context) error { return a.copyStill(ctx, copies) })
+	for i, c := range copies {
+		if c.finish != nil {
+			dumped, failed := c.finish(ctx)
+			err = errors.Join(err, failed)
+			dumped.Snapshot.Stored += c.dumped.Snapshot.Stored // the store grew by both
+			copies[i].dumped = dumped
+		}
+	}
 	if err != nil {
 		return t, fmt.Errorf("snapshot of %s: %w", r.Service, err)
 	}
@@ -71,12 +80,13 @@ func (a *Agent) snapshotVolumes(ctx context.Context, r state.Instance, group []s
 	return t, nil
 }
 
-func (a *Agent) copyStill(ctx context.Context, copies []volumeCopy) (err error) {
+func (a *Agent) copyStill(ctx context.Context, copies []volumeCopy) error {
 	for i, c := range copies {
-		if copies[i].dumped, err = a.instances.dump(ctx, a.cfg.Replica.State(), c.volume, data.Still); err != nil {
+		finish, err := a.instances.capture(ctx, a.cfg.Replica.State(), c.volume)
+		if err != nil {
 			return err
 		}
-		copies[i].dumped.Snapshot.Stored += c.dumped.Snapshot.Stored // the store grew by both
+		copies[i].finish = finish
 	}
 	return nil
 }
