@@ -255,7 +255,8 @@ func (p *parser) distribution(b block) {
 	d.Range = b.at
 	before := p.rep.count()
 	d.Strategy = p.read.oneOf(c.has("strategy"), placement.Strategies(), d.Strategy, "there is no strategy %q")
-	wrong := c.has("strategy") != nil && p.rep.count() > before // already reported
+	d.HasStrategy = c.has("strategy") != nil
+	wrong := d.HasStrategy && p.rep.count() > before // already reported
 	d.Minimize = p.read.oneOf(c.has("minimize"), placement.Objectives(), "", "minimize cannot be %q")
 	d.Sticky = p.read.oneOf(c.has("sticky"), []string{StickyStateful, StickyAll}, StickyNone, "sticky cannot be %q")
 	d.MoveCost = p.read.intOf(c.has("move_cost"), 0, 1_000_000, 0)

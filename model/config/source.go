@@ -267,6 +267,8 @@ type Distribution struct {
 	Moves    int                 // how many states may move at once in the cluster; 0: MovesAtOnce
 	Range    hcl.Range
 	PinRange map[string]hcl.Range
+
+	HasStrategy bool // the model names one
 }
 
 // AntiAffinity names services that must not be near a service.

@@ -13,12 +13,16 @@ import (
 // that error would hold up the repair of all other services, so placement avoids such nodes.
 
 // portsToPlace returns the fixed port numbers of a service that placement must respect.
-func (c *composer) portsToPlace(s *config.Service) (numbers []int) {
-	if c.in.State.Version < 6 || !c.in.Adapt && len(c.awaited) == 0 {
+func (c *composer) portsToPlace(s *config.Service) []int {
+	if c.in.State.Version < 6 || !c.in.Adapt && !c.isLost(s) {
 		return nil
 	}
+	return fixedPorts(s)
+}
+
+func fixedPorts(s *config.Service) (numbers []int) {
 	for _, p := range s.Ports {
-		if p.Assign == state.PortFixed && (c.in.Adapt || c.isLost(s)) {
+		if p.Assign == state.PortFixed {
 			numbers = append(numbers, p.Number)
 		}
 	}
@@ -40,7 +44,12 @@ func (c *composer) portConflict(s *config.Service, id string) string {
 	if slices.Contains(c.previous[s.Name], id) {
 		return ""
 	}
-	for _, n := range c.portsToPlace(s) {
+	return c.takenPort(s, c.portsToPlace(s), id)
+}
+
+// takenPort says who else has one of these port numbers on a node; "" if nobody does.
+func (c *composer) takenPort(s *config.Service, numbers []int, id string) string {
+	for _, n := range numbers {
 		if by, taken := state.IngressAt(c.in.State, c.in.System, c.ingresses, state.Reservation{Resource: "ports", Number: n, Node: id}); taken {
 			return fmt.Sprintf("its port %d is taken by ingress %s", n, by.Ingress)
 		}

@@ -67,6 +67,7 @@ func (c *composer) place() {
 			first = append(first, i)
 		}
 	}
+	l.reuniteRecovered(first)
 	l.assignUnits(first)
 	for _, i := range l.followers() { // where they may go depends on where others are
 		l.allow(i)
@@ -121,6 +122,7 @@ func (l *layout) buildProblem() {
 	l.poseReplicas()
 	l.poseRules()
 	l.posePorts()
+	l.poseApplications()
 }
 
 func (l *layout) poseNodes(costAttribute string) {

@@ -51,6 +51,8 @@ type Problem struct {
 	Domains    []Domain // for Apart rules; domain 0 is the node itself and is not listed
 	Apart      []Apart
 	Links      [][2]int // pairs of items that talk to each other
+	// Together has sets of items, each with one copy, that prefer to share a node.
+	Together [][]int
 
 	Strategy  Strategy
 	Dimension int       // the resource that the bidder strategies compare
@@ -91,6 +93,7 @@ type Item struct {
 	// Previous are the nodes that have the item or its state, the best first. It stays there if it may.
 	Previous []int
 	Fixed    []int // nodes where it stays, regardless of capacity and rules
+	Avoided  []int // nodes to which Together does not draw it
 	// Weight is the cost of moving a copy, at least 1.
 	Weight int64
 }

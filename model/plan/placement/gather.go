@@ -1,0 +1,73 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+)
+
+// gather places those of the items that are in a set of Problem.Together, on as few nodes as it finds. It moves nothing.
+func (s *Solver) gather(items []int) {
+	if len(s.p.Together) == 0 {
+		return
+	}
+	due := make([]bool, len(s.p.Items))
+	for _, i := range items {
+		due[i] = true
+	}
+	for _, set := range s.p.Together {
+		open := slices.DeleteFunc(s.open(set), func(i int) bool { return !due[i] })
+		slices.SortStableFunc(open, func(a, b int) int { return cmp.Compare(s.p.Items[b].Weight, s.p.Items[a].Weight) })
+		for len(open) > 0 && s.gatherOnce(set, open) {
+			open = s.open(open)
+		}
+	}
+}
+
+// gatherOnce puts open items on the node that then has the most weight of their set; false if no node takes any.
+func (s *Solver) gatherOnce(set, open []int) bool {
+	var best []int
+	var most int64
+	for n := range s.p.Nodes {
+		added := s.putFitting(open, n)
+		weight := s.weightOn(set, n)
+		for _, i := range added {
+			s.remove(i, n)
+		}
+		switch {
+		case len(added) == 0 || weight < most:
+		case weight > most:
+			most = weight
+			best = []int{n}
+		default:
+			best = append(best, n)
+		}
+	}
+	if len(best) == 0 {
+		return false
+	}
+	n, _, _ := s.spread(open[0], best)
+	for _, i := range s.putFitting(open, n) {
+		s.explain(i, n, "its application stays together, because its data cannot fail over", func(int) string { return "its application is on " + s.name(n) })
+	}
+	return true
+}
+
+// putFitting puts on a node each of the items that it can take, and returns those.
+func (s *Solver) putFitting(items []int, n int) (added []int) {
+	for _, i := range items {
+		if s.allowed(i, n) && s.fits(i, n) && !slices.Contains(s.p.Items[i].Avoided, n) {
+			s.put(i, n)
+			added = append(added, i)
+		}
+	}
+	return added
+}
+
+func (s *Solver) weightOn(items []int, n int) (weight int64) {
+	for _, i := range items {
+		if slices.Contains(s.where[i], n) {
+			weight += s.p.Items[i].Weight
+		}
+	}
+	return weight
+}
