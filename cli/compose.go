@@ -80,6 +80,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 		return nil, usagef("set its variables in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file")
 	}
 	c.compose.project = compose.Load(ctx, opts)
+	c.compose.project.SecondCopy = true // as for a new project, unless a cluster knows better
 	if c.compose.choose != nil {
 		if err := c.compose.choose(ctx); err != nil {
 			return nil, err
@@ -144,6 +145,7 @@ func (op *operation) chooseTranslation(ctx context.Context) error {
 	}
 	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
 	project.Imports = !project.FirstTranslation
+	project.SecondCopy = has.SecondCopy
 	return nil
 }
 

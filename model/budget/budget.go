@@ -36,6 +36,14 @@ func (d Disk) Overdrawn(written int64) bool { return written > Small && d.Left()
 // CrowdedBy reports whether so many more bytes would leave less than Comfort.
 func (d Disk) CrowdedBy(bytes int64) bool { return bytes > max(d.Free-Comfort(d.Size), Small) }
 
+// Spares reports whether a copy that nobody asked for may grow by so many bytes, to that size.
+func (d Disk) Spares(size, growth int64) bool {
+	return size <= Small || growth <= d.Free-Comfort(d.Size)
+}
+
+// NeedsBack reports whether such a copy must go: the services use their reserve, and it is large enough to matter.
+func (d Disk) NeedsBack(size int64) bool { return d.Left() < 0 && size > max(d.Size/50, Small) }
+
 // Spills reports whether the rest of a dump or a chain, of which the store has so many bytes, goes to a remote. That begins well
 // below Comfort, so that history gives way first. A small database stays as long as it can, since it would free nothing.
 // passing is what other work will soon free again.

@@ -110,6 +110,7 @@ func (p *parser) absorbVolume(d *serviceDecl, b bindDecl) {
 		d.State.Replicas, d.State.Strict, d.State.Copies = own.Replicas, own.Strict, max(own.Copies, v.State.Copies)
 	}
 	d.State.Freeze = false
+	d.State.SecondCopy = d.State.SecondCopy && d.State.Replicas == 0
 	delete(p.services, v.Name)
 	p.model.Services = slices.DeleteFunc(p.model.Services, func(s *Service) bool { return s == v.Service })
 }

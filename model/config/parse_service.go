@@ -665,13 +665,15 @@ func (p *parser) state(d *serviceDecl, b block) {
 		Daily:  p.read.intOf(c.has("keep_daily"), 0, state.MaxSnapshots, 0), Weekly: p.read.intOf(c.has("keep_weekly"), 0, state.MaxSnapshots, 0), Monthly: p.read.intOf(c.has("keep_monthly"), 0, state.MaxSnapshots, 0),
 		NotAtUpgrade: !p.read.boolOf(c.has("at_upgrade"), true),
 		NotOffsite:   !p.read.boolOf(c.has("offsite"), true),
-		Freeze:       p.read.boolOf(c.has("freeze"), false),
 		TakeOver:     p.read.orNever(c.has("take_over"), time.Second, 30*24*time.Hour, 0),
 	}
 	if a := c.has("take_over"); a != nil {
 		d.takeOverAt = a.nameAt
 	}
 	d.hasCopies = c.has("copies") != nil
+	wantsOneCopy := d.hasCopies && d.State.Copies == 1
+	d.State.SecondCopy = p.read.boolOf(c.has("second_copy"), false) && !wantsOneCopy
+	d.State.Freeze = p.read.boolOf(c.has("freeze"), d.State.SecondCopy && d.State.Every == 0)
 	p.drill(d.State, c)
 	d.stateAt = b.at
 }

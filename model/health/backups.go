@@ -131,7 +131,7 @@ func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have 
 	if !waiting && (rests && have.ID != "" || !e.s.Custody.Has(r.CustodyKey())) {
 		return limit, false
 	}
-	every := plan.SnapshotInterval(e.s, r.System, r.Service)
+	every := plan.AskedInterval(e.s, r.System, r.Service)
 	due := latest(have.Taken.Add(every), remote.Since)
 	if have.ID == "" || r.OnDemand != nil || r.Halted != "" {
 		due = latest(due, changed)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -16,16 +17,23 @@ const (
 	slowCopy  = 5 << 20
 	// missedCopies is how many snapshots in a row show that copying fails, although none is kept for long.
 	missedCopies = 5
+
+	tooFewNodes = "the cluster has too few nodes; add one, or lower copies"
 )
 
 func (e *examination) checkHolders(r *state.Instance) {
 	wanted := e.s.PolicyOf(r.CustodyKey()).Copies
 	if wanted < 2 {
+		e.checkSecondCopy(r)
 		return
 	}
 	newest, exists := e.newestOwn(r.CustodyKey())
-	has := e.copiesOf(newest)
-	if !exists || has >= wanted {
+	if !exists {
+		e.checkFirstSnapshot(r, wanted)
+		return
+	}
+	has := e.copiesOf(r.CustodyKey())[newest.Generation]
+	if has >= wanted {
 		return
 	}
 	gaps := e.holderGaps(newest)
@@ -37,28 +45,87 @@ func (e *examination) checkHolders(r *state.Instance) {
 	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: seeMembers}
 	why := reasons(gaps)
 	if has+len(gaps) < wanted {
-		why = "the cluster has too few nodes; add one, or lower copies"
+		why = tooFewNodes
 	}
-	if neverHadMore := e.members() == 1 && e.s.Removed.Len() == 0; neverHadMore {
+	if e.wasAlwaysOneNode() {
 		p.Severity = Info
 	}
 	p.Message = withReason(fmt.Sprintf("the newest snapshot of %s has %d of %d copies", r.Service, has, wanted), why)
 	e.add(p)
 }
 
+func (e *examination) wasAlwaysOneNode() bool { return e.members() == 1 && e.s.Removed.Len() == 0 }
+
+// checkFirstSnapshot reports data that are to have copies, and have no snapshot to copy.
+func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
+	isArchived := r.Replicates || r.Carrier != "" // see archiveProblem
+	isSavedAtSleep := r.OnDemand != nil && r.OnDemand.Stored
+	hasRun := r.Phase == state.Active || r.Slept || state.RestsWithData(e.s, *r)
+	if isArchived || isSavedAtSleep || !hasRun {
+		return
+	}
+	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia snapshot " + r.Service}
+	var why string
+	switch due, scheduled := plan.NextSnapshot(e.s, *r); {
+	case e.members() < wanted:
+		why = tooFewNodes
+		p.Hint = seeMembers
+	case plan.SnapshotInterval(e.s, r.System, r.Service) == 0:
+		why = "copies are made of snapshots, and none is scheduled; set every, such as to 1h"
+	case !scheduled:
+		why = "it gets no scheduled snapshot while it is stopped"
+	case e.seen.Now.Sub(r.At) < copyGrace || due.Before(e.seen.Now): // see scheduleProblem
+		return
+	default:
+		why = "its first snapshot is due at " + due.UTC().Format("2006-01-02 15:04 UTC")
+		p.Severity = Info
+	}
+	if e.wasAlwaysOneNode() {
+		p.Severity = Info
+	}
+	p.Message = withReason(fmt.Sprintf("%s has 1 of %d copies", r.Service, wanted), why)
+	e.add(p)
+}
+
+// checkSecondCopy says why other managers have no recent second copy. It is a default, so its lack alarms nobody.
+func (e *examination) checkSecondCopy(r *state.Instance) {
+	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
+		return
+	}
+	why := "no other manager has room to spare"
+	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
+		newest, exists := e.newestOwn(r.CustodyKey())
+		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isCopyOverdue(r, newest, 2) {
+			return
+		}
+		why = e.s.NodeName(id) + " has not fetched it"
+	}
+	e.add(Problem{Code: CopiesMissing, Severity: Info, System: r.System, Service: r.Service, Hint: "isonomia df",
+		Message: withReason(r.Service+" gets no new second copy", why)})
+}
+
+func (e *examination) hasOtherManager(node string) bool {
+	for id, n := range e.s.Nodes.All() {
+		if id != node && plan.MayHoldSecondCopies(n) {
+			return true
+		}
+	}
+	return false
+}
+
 func (e *examination) newestOwn(component string) (state.Snapshot, bool) {
 	return e.s.NewestOwn(component, func(state.Snapshot) bool { return true })
 }
 
-// copiesOf also counts holders that are down: their disks may be sound, and they have a problem of their own.
-func (e *examination) copiesOf(snap state.Snapshot) (count int) {
-	for _, id := range snap.Holders {
-		if e.s.IsMember(id) && !e.s.Nodes.At(id).Left {
-			count++
+// copiesOf counts the holders of a component's snapshots, by generation. Those that are down count: their disks may be sound, and
+// they have a problem of their own. A backup does not, for copies asks for nodes.
+func (e *examination) copiesOf(component string) map[uint64]int {
+	count := map[uint64]int{}
+	for _, x := range e.s.Copies(component) {
+		isKept := x.Remote != "" || e.s.IsMember(x.Node) && !e.s.Nodes.At(x.Node).Left
+		if x.Kind == state.CopySnapshot && isKept {
+			count[x.Snapshot.Generation]++
 		}
-	}
-	if snap.Remote != "" {
-		count++
 	}
 	return count
 }
@@ -66,12 +133,13 @@ func (e *examination) copiesOf(snap state.Snapshot) (count int) {
 // isCopyOverdue goes by all snapshots since the last one with enough copies. With a short schedule, the newest is always young.
 func (e *examination) isCopyOverdue(r *state.Instance, newest state.Snapshot, wanted int) bool {
 	since := newest.At
+	copies := e.copiesOf(r.CustodyKey())
 	var safe state.Snapshot
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if !snap.Kind().ServesTakeOver() {
 			continue
 		}
-		if e.copiesOf(snap) >= wanted {
+		if copies[snap.Generation] >= wanted {
 			safe = snap
 			break
 		}

@@ -36,7 +36,8 @@ func TestCopiesMissing(t *testing.T) {
 		steps steps
 		want  string
 	}{
-		"no snapshot":        {2, nil, ""},
+		"no snapshot":        {2, nil, "warning: copies are made of snapshots, and none is scheduled; set every, such as to 1h"},
+		"nor a second node":  {1, nil, "info: " + few},
 		"being copied":       {2, steps{old, copied, young}, ""},
 		"large":              {2, steps{taken(10*time.Minute, 10<<30)}, ""},
 		"mended":             {2, steps{old, young, copied}, ""},
@@ -63,6 +64,36 @@ func TestCopiesMissing(t *testing.T) {
 		}
 		if got != k.want {
 			t.Errorf("%s: %q, want %q", name, got, k.want)
+		}
+	}
+}
+
+func TestCopiesBeforeFirstSnapshot(t *testing.T) {
+	t.Parallel()
+	for name, k := range map[string]struct {
+		nodes        int
+		policy, sick string
+		severity     Severity
+		inItsMessage string
+	}{
+		"too few nodes":        {2, "copies = 3\nevery = \"24h\"", "", Warning, "too few nodes"},
+		"scheduled":            {2, "copies = 2\nevery = \"24h\"", "", Info, "is due at"},
+		"default":              {2, "second_copy = true", "", "", ""},
+		"default on one node":  {1, "second_copy = true", "", "", ""},
+		"default without room": {2, "second_copy = true", state.SickFull, Info, "no other manager has room"},
+	} {
+		c := modeltest.NewCluster(t, k.nodes)
+		c.Upgrade()
+		c.Run(modeltest.Service("db", "state {\n"+k.policy+"\n}") + modeltest.Pin(`db = ["n1"]`))
+		c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.Sick = k.sick; return n }, "id-n2")
+		var got Problem
+		for _, p := range Problems(c.S, Observations{Now: c.Instance("db").At.Add(time.Hour), Leader: "id-n1", Systems: map[string]Wanted{"default": {}}}) {
+			if p.Code == CopiesMissing {
+				got = p
+			}
+		}
+		if got.Severity != k.severity || !strings.Contains(got.Message, k.inItsMessage) {
+			t.Errorf("%s: %s %q", name, got.Severity, got.Message)
 		}
 	}
 }

@@ -41,6 +41,10 @@ func (e *examination) scheduleProblem(r state.Instance) Problem {
 	} else if late > min(max(every, leastLateness), mostLateness) {
 		p.Code, p.Message = SnapshotOverdue, "the scheduled snapshot of "+r.Service+" is overdue"
 	}
+	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.WhyScheduled(e.s, r, e.seen.Now) == plan.WhySecondCopy
+	if isUnasked {
+		p.Severity = Info
+	}
 	return p
 }
 
@@ -59,5 +63,9 @@ func (e *examination) verificationProblem(r state.Instance) Problem {
 	case !plan.Verifiable(snap.Type):
 		return Problem{Code: SnapshotUnverifiable, Message: withReason("the snapshots of "+r.Service+" are not verified", v.Reason), Hint: "isonomia snapshots " + r.Service}
 	}
-	return Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified", v.Reason), Hint: "isonomia check --restore"}
+	p := Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified", v.Reason), Hint: "isonomia check --restore"}
+	if snap.SecondCopy {
+		p.Severity = Info
+	}
+	return p
 }

@@ -626,6 +626,9 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has freeze, which not all nodes support yet", s.Name), upgradeHint)
 	}
+	if s.State != nil && s.State.SecondCopy && c.in.State.Version < state.ApplicationVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q has second_copy, which not all nodes support yet", s.Name), upgradeHint)
+	}
 	if s.State != nil && s.State.NotOffsite && c.in.State.Version < state.RemotesVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has offsite, which not all nodes support yet", s.Name), upgradeHint)
 	}

@@ -48,7 +48,7 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 		}
 	}
 	if len(wanted) >= copies {
-		return wanted
+		return withSecondHolder(s, snap, wanted)
 	}
 	var rest []string
 	for id := range s.Nodes.All() {

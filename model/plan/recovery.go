@@ -148,6 +148,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 				if x.Remote != "" { // it was not fetched
 					x.Holders = nil
 				}
+				x.SecondCopy = false
 				x.Contents, x.Volume = state.Contents{}, "" // they are of another log, and a member here may not know the fields
 			}
 			if ComesInCarrier(c.Old, c.Snapshots, key) {

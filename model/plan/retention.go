@@ -26,8 +26,9 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		keepInReach(s, component, kept)
 		keys = append(keys, spentTargets(s, component)...)
 		keys = append(keys, spareStrays(s, component)...)
+		keys = append(keys, spentSecondCopies(s, component, p, kept)...)
 		for _, key := range state.Expired(s, system, service, p) {
-			if snap := s.Snapshots.At(key); snap.Container == container && !kept[snap.Generation] {
+			if snap := s.Snapshots.At(key); snap.Container == container && !snap.SecondCopy && !kept[snap.Generation] {
 				keys = append(keys, key)
 			}
 		}
@@ -43,7 +44,7 @@ func isIncidental(x state.Snapshot) bool { return x.Kind().Expiry() == state.Exp
 
 // retained returns the generations of a component that newer snapshots of another kind must not push out.
 func retained(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
-	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Kind().IsStray() || x.Bad() })
+	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Kind().IsStray() || x.Bad() || x.SecondCopy })
 	kept := p.Keeps(slices.DeleteFunc(slices.Clone(good), isIncidental))
 	maps.Copy(kept, newestIncidental(good, kept, max(p.Keep, 1)))
 	return kept

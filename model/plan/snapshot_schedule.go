@@ -15,15 +15,6 @@ const (
 	interruptionNotice = 10 * time.Minute
 )
 
-// SnapshotInterval returns the time between a service's scheduled snapshots; 0 if it has none.
-func SnapshotInterval(s *state.State, system, service string) time.Duration {
-	every := s.Policy(system, service).Every
-	if _, backedUp := backedUpSince(s, system, service); backedUp && every == 0 && !backedUpInCarrier(s, system, service) {
-		return BackupEvery
-	}
-	return every
-}
-
 func backedUpInCarrier(s *state.State, system, service string) bool {
 	for component := range s.Custody.Refs(system + "/" + service + "/") {
 		if BackedUpIn(s, component) != component {
@@ -70,6 +61,9 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 		if s.Policy(r.System, r.Service).Every == 0 {
 			due = later(due, since.Add(notice))
 		}
+	}
+	if first, awaited := firstCopyDue(s, r); awaited && first.Before(due) {
+		due = first
 	}
 	if strings.HasPrefix(r.Spec.Timeline, convertedTimeline) && last.Timeline != r.Spec.Timeline && !last.At.After(r.At) { // it has lost its replicas
 		due = r.At

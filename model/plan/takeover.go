@@ -115,7 +115,7 @@ func loadsUnasked(p state.StatePolicy) func(state.Copy) bool {
 // SavesAtShutdown reports whether another node could go on from a snapshot that r's node takes as it shuts down, and would
 // otherwise lack writes.
 func SavesAtShutdown(s *state.State, r state.Instance) bool {
-	isCopied := s.Policy(r.System, r.Service).Copies > 1
+	isCopied := s.Policy(r.System, r.Service).Copies > 1 || hasSecondCopy(s, r)
 	held := s.Custody.At(r.CustodyKey())
 	hasOwnFiles := r.Managed && r.Carrier == "" && held.IsWith(r.InstanceSpec)
 	return isCopied && hasOwnFiles && !state.Heir(s, r.CustodyKey()).HasAll()

@@ -67,7 +67,7 @@ func SnapshotGroup(s *state.State, r state.Instance) []state.Instance {
 // CountsAsScheduled reports whether a snapshot that r gets with its group stands for one of its own schedule. The others
 // are incidental, so that they do not displace its history.
 func CountsAsScheduled(s *state.State, r state.Instance, now time.Time) bool {
-	every := SnapshotInterval(s, r.System, r.Service)
+	every := AskedInterval(s, r.System, r.Service)
 	last, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !isIncidental(x) })
 	return every > 0 && (!ok || now.Sub(last.At) >= every*9/10)
 }

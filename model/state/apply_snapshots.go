@@ -26,6 +26,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
+	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
 	snap.Archive = keptArchive(s, snap.Archive)
 	snap.Contents = contentsOf(s, snap)
 	snap.Volume = volumeLabel(s, snap.CustodyKey())
@@ -40,6 +41,10 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
 		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
+		if last.SecondCopy && !snap.SecondCopy {
+			last.SecondCopy = false
+			last.Why = snap.Why
+		}
 		if last.Worth == WorthSpare {
 			last.Worth = snap.Worth
 		}
@@ -77,6 +82,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 		}
 	}
 	snap.Worth = ""
+	snap.SecondCopy = false
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
 	snap.Archive = Archive{} // the restored data begin a chain of their own
@@ -223,7 +229,8 @@ func (t *tx) dropSnapshots(c DropSnapshots) Result {
 		if t.s.Version >= RestoredStrayVersion && t.s.Custody.At(component).Restores(snap) {
 			continue
 		}
-		if ok && snap.Kind().IsStray() || ok && slices.Contains(Expired(t.s, snap.System, snap.Service, StatePolicy{}), key) {
+		isDispensable := snap.Kind().IsStray() || t.s.CanDoWithout(snap)
+		if isDispensable || ok && slices.Contains(Expired(t.s, snap.System, snap.Service, StatePolicy{}), key) {
 			t.s.Snapshots = t.s.Snapshots.Delete(key)
 		}
 	}

@@ -107,6 +107,8 @@ type Snapshot struct {
 	Contents Contents `cbor:"41,keyasint,omitzero" json:",omitzero"`
 	// Remote names the remote that counts as one more holder, and keeps the data as long as this record exists. Since Version 14.
 	Remote string `cbor:"42,keyasint,omitempty" json:",omitempty"`
+	// SecondCopy says that only StatePolicy.SecondCopy has asked for these data. It is Incidental too. Since Version 18.
+	SecondCopy bool `cbor:"64,keyasint,omitempty" json:",omitempty"`
 	// Worth is for a salvaged snapshot. Since Version 17.
 	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume for which its server stood in: see DataSet. Since Version 17.

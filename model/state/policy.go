@@ -45,6 +45,8 @@ type StatePolicy struct {
 	// Replicas is how many other nodes keep a standby. Strict says that no commit is acknowledged without one. Since Version 10.
 	Replicas int  `cbor:"22,keyasint,omitempty" json:",omitempty"`
 	Strict   bool `cbor:"23,keyasint,omitempty" json:",omitempty"`
+	// SecondCopy stands in for Copies and Every, as far as there is room and time to spare: see plan.SecondHolder. Since Version 18.
+	SecondCopy bool `cbor:"64,keyasint,omitempty" json:",omitempty"`
 }
 
 // FailsOver reports whether a replica is promoted without a person.

@@ -30,7 +30,8 @@ func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (
 
 func (c Catalogue) add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
-	snap.Incidental = snap.Incidental && before.Version >= state.FallBackVersion
+	snap.SecondCopy = snap.Why == plan.WhySecondCopy && before.PolicyOf(snap.CustodyKey()).Every == 0
+	snap.Incidental = (snap.Incidental || snap.SecondCopy) && before.Version >= state.FallBackVersion
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
 	if err == nil {
 		err = res[0].Err()

@@ -79,7 +79,14 @@ func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.
 
 // takeDue takes one scheduled snapshot. The result is nil unless that has failed.
 func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, every time.Duration) *missedSnapshot {
-	_, err := a.takeSnapshot(ctx, r, "every "+every.String())
+	s := a.cfg.Replica.State()
+	why := plan.WhyScheduled(s, r, time.Now())
+	if why == plan.WhySecondCopy {
+		if err := a.roomForSecondCopy(ctx, s, r); err != nil {
+			return &missedSnapshot{due: due, retry: time.Now().Add(every), why: briefly(err)}
+		}
+	}
+	taken, err := a.takeSnapshot(ctx, r, why)
 	if err == nil || ctx.Err() != nil || errors.As(err, new(ChangingError)) {
 		return nil
 	}
@@ -89,7 +96,11 @@ func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, ev
 	if errors.Is(err, activate.ErrBusy) {
 		pause = retryBusy
 	}
-	return &missedSnapshot{due: due, retry: time.Now().Add(min(every, pause)), why: briefly(err)}
+	pause = min(every, pause)
+	if why == plan.WhySecondCopy {
+		pause = max(pause, plan.RestAfter(taken.Pause))
+	}
+	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: briefly(err)}
 }
 
 // takesAny reports whether a snapshot of one of the instances is under way.

@@ -35,6 +35,8 @@ type ImageReply struct {
 	// Translation says how a Compose file is to be translated for the system: "current", or "first" if it was deployed so. It is
 	// absent until all nodes support the current one.
 	Translation string `json:"translation,omitempty"`
+	// SecondCopy says that the data of a Compose file get a second copy by default: the system is new, or has had that from its start.
+	SecondCopy bool `json:"second_copy,omitempty"`
 }
 
 // Values of ImageReply.Translation.
@@ -49,6 +51,9 @@ const (
 	ComposeModelFile = "compose.hcl"
 	TranslationMark  = "# translation 2"
 )
+
+// SecondCopyMark is a line of that file if ImageReply.SecondCopy held. It is there even if the project has no data yet.
+const SecondCopyMark = "# data get a second copy by default"
 
 // DeployedImage is the package of an image in a kept generation.
 type DeployedImage struct {

@@ -36,6 +36,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	ctx, s := r.Context(), n.known.State()
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
 	out.Translation = translationOf(s, intents)
+	out.SecondCopy = getsSecondCopy(s, intents)
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {
@@ -78,6 +79,14 @@ func translationOf(s *state.State, intents []state.Intent) string {
 		}
 	}
 	return api.CurrentTranslation
+}
+
+// getsSecondCopy returns api.ImageReply.SecondCopy. Any kept intent counts, for an undeploy or an older client leaves no mark.
+func getsSecondCopy(s *state.State, intents []state.Intent) bool {
+	isMarked := func(in state.Intent) bool {
+		return bytes.Contains(in.Source.Files[api.ComposeModelFile], []byte("\n"+api.SecondCopyMark+"\n"))
+	}
+	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
 }
 
 // intentsOf returns the intents of a system: the settled one, then the others from the newest on.

@@ -89,6 +89,9 @@ func (t *translator) policy(extensions ...settings) {
 	for _, x := range append(extensions, t.defaults) {
 		layers = append(layers, x, t.backups(x))
 	}
+	if t.project.SecondCopy {
+		layers = append(layers, settings{t.defaults.at, map[string]any{"second_copy": true}})
+	}
 	for _, key := range attributesOf("state") {
 		if i := slices.IndexFunc(layers, func(s settings) bool { return s.has(key) }); i >= 0 {
 			t.pass(layers[i], key)

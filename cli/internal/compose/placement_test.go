@@ -89,3 +89,29 @@ func TestKeysPlace(t *testing.T) {
 		}
 	}
 }
+
+func TestSecondCopyByDefault(t *testing.T) {
+	const project = "services: {web: {image: x, volumes: [data:/data, /own]}}\nvolumes: {data: }\n"
+	for _, k := range []struct {
+		extension   string
+		isNew, want bool
+	}{
+		{"{}", true, true},
+		{"{}", false, false},
+		{"{copies: 1}", true, false},
+		{"{backups: {second_copy: false}}", true, false},
+		{"{backups: {second_copy: true}}", false, true},
+	} {
+		p := load(t, project+"x-isonomia: "+k.extension, nil)
+		p.SecondCopy = k.isNew
+		m := p.Translate(nil)
+		if m.Diagnostics.HasErrors() {
+			t.Fatal(m.Diagnostics)
+		}
+		for _, name := range []string{"web", "volume-data"} {
+			if got := m.Config.Service(name).State; got.SecondCopy != k.want || got.Freeze != k.want {
+				t.Errorf("%+v: %s has %+v", k, name, got)
+			}
+		}
+	}
+}

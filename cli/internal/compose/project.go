@@ -44,6 +44,8 @@ type Project struct {
 	FirstTranslation bool
 	// Imports makes directories with data Model.Data, and no packages.
 	Imports bool
+	// SecondCopy gives all data second_copy, unless the file says otherwise.
+	SecondCopy bool
 
 	report
 	Dir    string       // absolute

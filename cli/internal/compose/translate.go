@@ -91,6 +91,9 @@ func (t *translator) write(images map[string]image.Config) {
 	if !t.project.FirstTranslation {
 		t.line(nil, api.TranslationMark)
 	}
+	if t.project.SecondCopy {
+		t.line(nil, api.SecondCopyMark)
+	}
 	t.set(place{"name"}, "system", modelName(t.plain(place{"name"}, spec.Name)))
 	for _, s := range t.services {
 		t.service(s)
