@@ -39,6 +39,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/raft/forward":     {failed, ""},        // see hostile.commands
 		"/lease":            {failed, "999"},     // not its epoch
 		"/promise":          {failed, component}, // it is no primary
+		"/meet":             {failed, "{}"},      // without a ticket
 
 		"/announce":          {denied, "\xa0"}, // an empty record
 		"/state-key":         {denied, strconv.Quote(component)},
@@ -48,6 +49,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/drill-objects":     {denied, "{}"},
 		"/warm":              {denied, `["default","theirs","process"]`},
 		"/ahead":             {denied, service},
+		"/cut":               {denied, service},
 		"/visit":             {denied, service},
 		"/lock":              {denied, service},
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -163,7 +164,8 @@ func newOn(h host, cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
+	a.schedule.running, a.schedule.failed, a.scratch = map[*rpc.CutRequest]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
+	a.schedule.ended = make(chan struct{})
 	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}
 	a.comparisons.kept.path = filepath.Join(cfg.Dir, "baselines.json")
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -49,7 +50,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		}
 		err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)
 		if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
-			err = a.saveVolumeAhead(ctx, s.Instances.At(used.Key), g.Number)
+			err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
 		}
 		if err != nil {
 			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, g.Number, err)
@@ -93,24 +94,33 @@ func (a *Agent) answerAhead(ctx context.Context, of rpc.AheadRequest) error {
 	}
 	switch r, active := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); {
 	case !active || r.Obsolete:
-	case r.Spec.Type == types.Volume:
-		return a.saveVolumeAhead(ctx, r, of.Generation)
-	case r.Spec.Launch.Image && !r.Replicates:
-		return a.saveImageAhead(ctx, r, of.Generation)
+	case r.Spec.Type == types.Volume, r.Spec.Launch.Image && !r.Replicates:
+		return a.cutAhead(ctx, r, of.Generation)
 	}
 	return a.takeAhead(ctx, of, "")
 }
 
-// saveImageAhead takes a snapshot of the own volumes of an image that keeps running.
-func (a *Agent) saveImageAhead(ctx context.Context, r state.Instance, generation uint64) error {
-	defer a.ahead.Lock(r.CustodyKey())()
+// cutAhead takes a snapshot of a volume, or of the own volumes of an image that keeps running, before a new version of a
+// program writes to it. One that is itself replaced or moved is saved by that.
+func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint64) error {
+	if r.Phase != state.Active {
+		return nil
+	}
+	defer a.ahead.Lock(r.System)() // another cut may take r along
 	s := a.cfg.Replica.State()
 	if _, taken := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Before >= generation }); taken {
 		return nil
 	}
-	_, err := a.afterScheduled(ctx, r, func() (Taken, error) {
-		return a.snapshotAlone(ctx, r, reconcile.WhyAhead(s, r.CustodyKey(), generation), generation)
-	})
+	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
+	if reconcile.IsRestoring(s, r.System) {
+		q.Parts = plan.AskedCut(s, r, nil, time.Now())
+	} else {
+		q.Parts = plan.AheadCut(s, r, time.Now())
+	}
+	_, err := a.cutOne(ctx, s, q)
+	if errors.Is(err, activate.ErrBusy) { // it has no data yet
+		return nil
+	}
 	return err
 }
 

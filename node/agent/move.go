@@ -213,6 +213,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.stateFailed(ctx, r, f, "restoring its state", err)
 		return
 	}
+	wait.Retry(ctx, matesPatience, 50*time.Millisecond, func() bool { return !reconcile.RunsOnDataToGo(a.cfg.Replica.State(), r.InstanceSpec) })
 	if a.cfg.States.Taken(r.CustodyKey()) {
 		a.Catalogue.hold(ctx, snap)
 	}
@@ -234,3 +235,6 @@ func (a *Agent) stateFailed(ctx context.Context, r state.Instance, f reconcile.F
 	a.cfg.emit("state-failed", r.InstanceSpec, "%s", f.Reason)
 	a.own.fail(r, f)
 }
+
+// matesPatience is how long restored data wait for the other stores of their restore to go out of use.
+const matesPatience = 2 * time.Minute

@@ -171,8 +171,12 @@ func (all *oneOffs) exclude(system, service string) (admit func()) {
 }
 
 // startsOfWriters returns the keeper's ids for the instances with these keys, for their one-offs, and for all others that write r.
-func (a *Agent) startsOfWriters(r state.Instance, keys []string) (starts []string) {
-	s, names := a.cfg.Replica.State(), []stateName{{r.System, r.Service}}
+func (a *Agent) startsOfWriters(stores []state.Instance, keys []string) (starts []string) {
+	s := a.cfg.Replica.State()
+	var names []stateName
+	for _, r := range stores {
+		names = append(names, stateName{r.System, r.Service})
+	}
 	for _, key := range keys {
 		if start, _ := a.own.startOf(key); start != "" {
 			starts = append(starts, start)

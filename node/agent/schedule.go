@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
 )
 
@@ -27,10 +30,13 @@ const (
 // schedule is what this node knows of its scheduled snapshots, by instance key.
 type schedule struct {
 	mu      sync.Mutex
-	running map[string]bool
+	running map[*rpc.CutRequest]bool // scheduled cuts with a store here, whoever leads them
 	failed  map[string]missedSnapshot
 
 	archives *wal.Manager
+	cutting  locks.ByName  // by instance key
+	meetings sync.Map      // of the cuts that this node leads: a meeting by ticket
+	ended    chan struct{} // closed when the agent ends
 }
 
 // missedSnapshot counts as long as the same snapshot is due, so any later one ends it.
@@ -43,17 +49,25 @@ type missedSnapshot struct {
 func (a *Agent) takeScheduled(ctx context.Context) {
 	var taking sync.WaitGroup
 	defer taking.Wait()
+	defer close(a.schedule.ended)
 	taking.Go(func() { a.schedule.archives.Run(ctx) })
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
 		every := plan.SnapshotInterval(s, r.System, r.Service)
-		if !scheduled || !plan.SnapshotIsDue(due, every, time.Now()) || a.schedule.takesAny(plan.SnapshotGroup(s, r)) || !a.schedule.begin(s, r.Key, due) {
+		now := time.Now()
+		if !scheduled || !plan.SnapshotIsDue(due, every, now) || !a.schedule.mayBegin(s, r.Key, due, every) {
 			return
 		}
+		if overdue := now.Sub(due); overdue.Abs() < plan.CutDelay(s, r, now) {
+			return
+		}
+		q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.ScheduledCut(s, r, now), Every: every}
+		uncover := a.schedule.cover(q)
 		ahead, done := context.WithTimeout(ctx, headStart)
 		taking.Go(func() {
 			defer done()
-			a.schedule.end(r.Key, a.takeDue(ctx, r, due, every))
+			defer uncover()
+			a.takeDue(ctx, s, r, due, q)
 		})
 		<-ahead.Done()
 	})
@@ -77,18 +91,16 @@ func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.
 	}
 }
 
-// takeDue takes one scheduled snapshot. The result is nil unless that has failed.
-func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, every time.Duration) *missedSnapshot {
-	s := a.cfg.Replica.State()
-	why := plan.WhyScheduled(s, r, time.Now())
-	if why == plan.WhySecondCopy {
-		if err := a.roomForSecondCopy(ctx, s, r); err != nil {
-			return &missedSnapshot{due: due, retry: time.Now().Add(every), why: briefly(err)}
-		}
-	}
-	taken, err := a.takeSnapshot(ctx, r, why)
+// whyScheduled returns the Why of a scheduled snapshot.
+func whyScheduled(s *state.State, r state.Instance) string {
+	return "every " + plan.SnapshotInterval(s, r.System, r.Service).String()
+}
+
+// takeDue leads one scheduled cut, and notes if r has failed in it.
+func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, due time.Time, q rpc.CutRequest) {
+	_, err := a.cutOne(ctx, s, q)
 	if err == nil || ctx.Err() != nil || errors.As(err, new(ChangingError)) {
-		return nil
+		return
 	}
 	a.cfg.Log.Warn("snapshot by schedule", "service", r.Service, "err", err)
 	a.cfg.emit("state-failed", r.InstanceSpec, "snapshot by schedule: %v", err)
@@ -96,39 +108,48 @@ func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, ev
 	if errors.Is(err, activate.ErrBusy) {
 		pause = retryBusy
 	}
-	pause = min(every, pause)
-	if why == plan.WhySecondCopy {
-		pause = max(pause, plan.RestAfter(taken.Pause))
-	}
-	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: briefly(err)}
+	a.schedule.mu.Lock()
+	defer a.schedule.mu.Unlock()
+	a.schedule.failed[r.Key] = missedSnapshot{due: due, retry: time.Now().Add(min(q.Every, pause)), why: briefly(err)}
 }
 
-// takesAny reports whether a snapshot of one of the instances is under way.
-func (sc *schedule) takesAny(group []state.Instance) bool {
-	sc.mu.Lock()
-	defer sc.mu.Unlock()
-	return slices.ContainsFunc(group, func(r state.Instance) bool { return sc.running[r.Key] })
-}
-
-// begin reports whether a snapshot may be taken now, and notes that it is.
-func (sc *schedule) begin(s *state.State, key string, due time.Time) bool {
+// mayBegin reports whether a snapshot that is due may be taken now. The long cut of a much rarer schedule does not hold it up.
+func (sc *schedule) mayBegin(s *state.State, key string, due time.Time, every time.Duration) bool {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	maps.DeleteFunc(sc.failed, func(key string, _ missedSnapshot) bool { return !s.Instances.Has(key) })
-	if missed := sc.failed[key]; sc.running[key] || len(sc.running) == maxScheduled || missed.due.Equal(due) && time.Now().Before(missed.retry) {
-		return false
+	for q := range sc.running {
+		i := slices.IndexFunc(q.Parts, func(part plan.CutPart) bool { return part.Key == key })
+		isOverdue := q.Every > 2*every && time.Since(due) > every/2
+		if i == 0 || i > 0 && !isOverdue {
+			return false
+		}
 	}
-	sc.running[key] = true
-	return true
+	missed := sc.failed[key]
+	rests := missed.due.Equal(due) && time.Now().Before(missed.retry)
+	return !rests && len(sc.running) < maxScheduled
 }
 
-func (sc *schedule) end(key string, missed *missedSnapshot) {
+// cover notes that a scheduled cut is under way, until done is called.
+func (sc *schedule) cover(q rpc.CutRequest) (done func()) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
-	delete(sc.running, key)
-	if missed != nil {
-		sc.failed[key] = *missed
+	sc.running[&q] = true
+	return func() {
+		sc.mu.Lock()
+		defer sc.mu.Unlock()
+		delete(sc.running, &q)
 	}
+}
+
+// outlive returns a context that ends with the agent, and not with a request.
+func (sc *schedule) outlive(request context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	go func() {
+		wait.Until(ctx, time.Time{}, sc.ended)
+		cancel()
+	}()
+	return ctx, cancel
 }
 
 // tellFailures adds to observations why the snapshots that are due could not be taken.

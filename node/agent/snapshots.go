@@ -8,11 +8,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // Requested snapshots and restores run on the node that has custody of the state. Meanwhile the agent loop leaves the instance alone. If
@@ -22,9 +22,6 @@ import (
 // holdPatience is how long an operator's request waits for a running step. Other nodes may already see the step's report, so it may be
 // about to end.
 const holdPatience = 2 * time.Second
-
-// schedulePatience is how long a requested snapshot waits for a scheduled one.
-const schedulePatience = 10 * time.Minute
 
 // ChangingError refuses a request because its instance is between two phases. Nothing was done, so the request may be repeated.
 type ChangingError struct{ Refusal *api.Error }
@@ -70,72 +67,33 @@ type Taken struct {
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes. It waits for a scheduled snapshot that is under way, since the caller cannot know of that.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (taken Taken, err error) {
-	return a.afterScheduled(ctx, r, func() (Taken, error) { return a.takeSnapshot(ctx, r, why) })
+	if plan.IsArchiving(r) {
+		return a.snapshotArchive(ctx, r, why)
+	}
+	s := a.cfg.Replica.State()
+	return a.cutOne(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, nil, time.Now()), Why: why})
 }
 
-// afterScheduled repeats take while a scheduled snapshot of r is in its way.
-func (a *Agent) afterScheduled(ctx context.Context, r state.Instance, take func() (Taken, error)) (taken Taken, err error) {
-	wait.Retry(ctx, schedulePatience, 50*time.Millisecond, func() bool {
-		taken, err = take()
-		return !errors.As(err, new(ChangingError)) || !a.schedule.takesAny([]state.Instance{r})
-	})
+// TakeTogether is TakeSnapshot for r and some of its plan.CutMates, at one moment and on whichever nodes they are. r's
+// snapshot comes first. If a store fails, the others get theirs all the same.
+func (a *Agent) TakeTogether(ctx context.Context, s *state.State, r state.Instance, with []string, why string) (taken []Taken, err error) {
+	q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, with, time.Now()), Why: why, ForAll: true}
+	outcomes := a.leadCut(ctx, s, q)
+	for _, part := range q.Parts {
+		switch got := outcomes[part.Key]; {
+		case !part.Wanted:
+		case got.err != nil:
+			err = errors.Join(err, got.err)
+		default:
+			taken = append(taken, got.Taken)
+		}
+	}
 	return taken, err
 }
 
-func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
-	if r.Spec.Type == types.Volume && r.Phase == state.Active {
-		group, unlock := a.lockGroup(r)
-		defer unlock()
-		return a.snapshotVolumes(ctx, r, group, why, 0)
-	}
-	if types.Of(r.Spec.Type).Archives && r.Phase == state.Active {
-		snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
-		return Taken{Snapshot: snap, New: true}, err
-	}
-	return a.snapshotAlone(ctx, r, why, 0)
-}
-
-// snapshotAlone copies a state that is in no group. before is as in state.Snapshot: another service's upgrade stops no program.
-func (a *Agent) snapshotAlone(ctx context.Context, r state.Instance, why string, before uint64) (Taken, error) {
-	s, done, err := a.hold(ctx, r)
-	if err != nil {
-		return Taken{}, err
-	}
-	defer done()
-	users := data.Running
-	if r.Phase != state.Active { // its callers wait
-		users = data.Ended
-	}
-	_, freezes := a.FrozenForSnapshot(s, r)
-	if !a.instances.flushDatabases(ctx, s, r.InstanceSpec) { // then only a stop saves their data
-		freezes = s.Policy(r.System, r.Service).Freeze
-	}
-	d, err := a.instances.dump(ctx, s, r, users)
-	var t Taken
-	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
-		users, without := data.Ended, a.whileStopped
-		if freezes || before > 0 || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
-			users, without = data.Still, a.whileStill
-		}
-		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
-			for range 3 { // a process outside the cluster may write too, so retry
-				if d, err = a.instances.dump(ctx, s, r, users); err == nil || users == data.Ended {
-					break
-				}
-			}
-			return err
-		})
-		d.Snapshot.Stored += warm // the store grew by both
-	}
-	if err != nil {
-		return Taken{}, fmt.Errorf("snapshot of %s: %w", r.Service, err)
-	}
-	if now, ok := a.cfg.Replica.State().Instances.Get(r.Key); r.Rests() && (!ok || now.Obsolete) {
-		return Taken{}, a.changing(r) // a successor does not wait for an instance that rests, and may have written
-	}
-	d.Snapshot.Why, d.Snapshot.Before, t.Left = why, before, d.Left
-	t.Snapshot, t.New, err = a.Catalogue.Add(ctx, d.Snapshot, false)
-	return t, err
+func (a *Agent) snapshotArchive(ctx context.Context, r state.Instance, why string) (Taken, error) {
+	snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
+	return Taken{Snapshot: snap, New: true}, err
 }
 
 // FrozenForSnapshot returns the sorted keys of the instances that write the state of r. freezes says that they are only
@@ -184,14 +142,9 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 // stillFor bounds how long programs are paused, because their clients wait.
 const stillFor = 20 * time.Second
 
-// whileStill runs f while the local programs that write an instance's state are paused.
-func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
-	writers, _ := a.FrozenForSnapshot(a.cfg.Replica.State(), r)
-	return a.whileFrozen(ctx, r, writers, f)
-}
-
-// whileFrozen is whileStill for the instances with these keys, which are sorted.
-func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []string, f func(context.Context) error) (pause time.Duration, err error) {
+// whileFrozen runs f while the local programs that write some stores are paused. writers are the sorted keys of their instances.
+// At thaws they go on, even if f has not returned.
+func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writers []string, f func(thaws time.Time)) (pause time.Duration, err error) {
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
 	}
@@ -205,16 +158,14 @@ func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []str
 			}
 		}
 	}()
-	for _, start := range a.startsOfWriters(r, writers) {
+	for _, start := range a.startsOfWriters(stores, writers) {
 		held = append(held, start)
 		switch err := a.host.keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now
 		case err != nil:
-			return time.Since(began), fmt.Errorf("pause the programs that use %s: %w", r.Service, err)
+			return time.Since(began), fmt.Errorf("pause the programs that use it: %w", err)
 		}
 	}
-	if err = f(ctx); err == nil && time.Since(began) > stillFor {
-		err = fmt.Errorf("the latest changes of %s could not be copied within %v, the longest time for which its programs may be paused", r.Service, stillFor)
-	}
-	return time.Since(began), err
+	f(began.Add(stillFor))
+	return time.Since(began), nil
 }

@@ -56,7 +56,14 @@ func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance
 	return w.head, err
 }
 
-func (w *chainWork) open(ctx context.Context, r state.Instance, how extent) (err error) {
+func (w *chainWork) open(ctx context.Context, r state.Instance, how extent) error {
+	if err := w.connect(ctx, r); err != nil {
+		return err
+	}
+	return w.mark(ctx, how)
+}
+
+func (w *chainWork) connect(ctx context.Context, r state.Instance) (err error) {
 	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum nothing could be recorded
 		return err
 	}
@@ -67,15 +74,18 @@ func (w *chainWork) open(ctx context.Context, r state.Instance, how extent) (err
 	if !archives {
 		return fmt.Errorf("type %q: its services have no WAL", r.Spec.Type)
 	}
-	if w.server, err = module.ChainSource(ctx, w.target.Instance); err != nil {
-		return err
-	}
+	w.server, err = module.ChainSource(ctx, w.target.Instance)
+	return err
+}
+
+// mark cuts the WAL, and finds the chain that it continues.
+func (w *chainWork) mark(ctx context.Context, how extent) (err error) {
 	cut := w.server.Cut
 	if how == withinSegment {
 		cut = w.server.CutWithin
 	}
 	w.cut, err = cut(ctx)
-	w.head, _ = plan.OpenChain(w.state, r.CustodyKey(), w.cut.Lineage)
+	w.head, _ = plan.OpenChain(w.state, w.target.Spec.CustodyKey(), w.cut.Lineage)
 	return err
 }
 

@@ -1,0 +1,99 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// errLeftOut says that the other nodes of a cut have gone on.
+var errLeftOut = errors.New("the other stores of its application did not wait any longer")
+
+// barrier has the nodes of a cut take each step together. A node that fails or is late is left out from then on.
+type barrier struct {
+	// patience returns how long the others are waited for once a node has reached a step; 0: that node sets no limit.
+	patience func(node string, step rpc.CutStep) time.Duration
+	moment   func() time.Time
+
+	mu      sync.Mutex
+	cut     state.Cut
+	step    rpc.CutStep
+	arrived map[string]bool // has every node that is still in the cut
+	passed  chan struct{}   // closed when step ends
+}
+
+// meet returns when all nodes have reached a step. apart are the node's stores that do not belong in the cut.
+func (b *barrier) meet(ctx context.Context, node string, step rpc.CutStep, apart []string) (state.Cut, error) {
+	passed, inTime := b.arrive(node, step, apart)
+	if !inTime {
+		return state.Cut{}, errLeftOut
+	}
+	if patience := b.patience(node, step); patience > 0 {
+		defer time.AfterFunc(patience, func() { b.dropLate(step) }).Stop()
+	}
+	select {
+	case <-passed:
+	case <-ctx.Done():
+		b.leave(node)
+		return state.Cut{}, context.Cause(ctx)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, takesPart := b.arrived[node]; !takesPart {
+		return state.Cut{}, errLeftOut
+	}
+	return b.cut, nil
+}
+
+func (b *barrier) arrive(node string, step rpc.CutStep, apart []string) (passed <-chan struct{}, inTime bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, takesPart := b.arrived[node]; !takesPart || step != b.step {
+		return nil, false
+	}
+	b.arrived[node] = true
+	b.cut.Stores = slices.DeleteFunc(slices.Clone(b.cut.Stores), func(service string) bool { return slices.Contains(apart, service) })
+	passed = b.passed
+	b.advance()
+	return passed, true
+}
+
+func (b *barrier) leave(node string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.arrived, node)
+	b.advance()
+}
+
+func (b *barrier) dropLate(step rpc.CutStep) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.step == step {
+		maps.DeleteFunc(b.arrived, func(_ string, isThere bool) bool { return !isThere })
+		b.advance()
+	}
+}
+
+// advance ends the step if nobody is missing.
+func (b *barrier) advance() {
+	for _, isThere := range b.arrived {
+		if !isThere {
+			return
+		}
+	}
+	if b.step == rpc.CutHeld {
+		b.cut.At = b.moment()
+	}
+	for node := range b.arrived {
+		b.arrived[node] = false
+	}
+	b.step++
+	close(b.passed)
+	b.passed = make(chan struct{})
+}
