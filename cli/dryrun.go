@@ -19,7 +19,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	var plans []api.ActionPlan
 	for _, req := range requests {
 		plan, err := planOf(ctx, req)
-		if api.CodeOf(err) == api.CodeNotFound && explain(err).Hint == "" { // the route is unknown
+		if hasNoPlans(err) {
 			return withHint(err, "nothing was done; --dry-run needs an agent of this release")
 		}
 		if err != nil {

@@ -51,6 +51,26 @@ func (s *restoreSource) check(cmd *cobra.Command) (err error) {
 	return nil
 }
 
+// restores returns a request for each store that the command means. how has what they share.
+func (s restoreSource) restores(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
+	if how.TakeOver && len(args) == 0 {
+		return strandedRestores(ctx, client, how.System, how.Force)
+	}
+	wanted, err := s.requests(ctx, client, how.System, args)
+	if err != nil {
+		return nil, err
+	}
+	wanted[0].TakeOver = how.TakeOver
+	wanted[0].Force = how.Force
+	switch {
+	case together:
+		return withApplication(ctx, client, wanted[0])
+	case s.given(): // their copies are paired
+		return wanted, nil
+	}
+	return pairRestores(ctx, client, wanted)
+}
+
 // requests returns a restore of the named service, or of all with managed state.
 func (s restoreSource) requests(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
 	if !s.given() || len(args) == 1 {
@@ -121,7 +141,7 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 	if len(copied) == 0 {
 		return nil, err
 	}
-	return copied, nil
+	return pairRestores(ctx, client, copied)
 }
 
 // serversFirst puts the restores of carried databases last, and returns the server of each.

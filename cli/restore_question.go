@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,14 +19,15 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 		c.bindToBackup(ctx, client, from)
 	}
 
+	var warnings []string
 	for i := 0; i < len(wanted) && !from.given(); i++ {
 		req := &wanted[i]
 		shown, err := client.PlanRestore(ctx, *req)
-		if err != nil && explain(err).Hint != "" {
-			return err
-		}
-		if err != nil { // an older agent has no plans
+		if hasNoPlans(err) {
 			break
+		}
+		if err != nil {
+			return err
 		}
 		if shown.Lost && len(wanted) == 1 {
 			req.Generation = shown.Generation
@@ -33,13 +35,19 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 		}
 		if req.TakeOver { // a number would forbid a fall-back, and undo newer writes if the node is back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
+		} else {
+			req.Generation = shown.Generation
+		}
+		if req.TakeOver && len(wanted) == 1 {
 			return c.confirm(ctx, takeOverQuestion(shown, c.now()))
 		}
-		req.Generation = shown.Generation
 		fmt.Fprintln(c.talk(), oneLine(shown.Summary+ageNote(shown.At, c.now())+"."))
+		warnings = append(warnings, shown.Warnings...)
 	}
+	slices.Sort(warnings)
+	fmt.Fprint(c.talk(), renderWarnings(slices.Compact(warnings), c.paint(), c.wrapWidth()))
 	if wanted[0].TakeOver {
-		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", oneLine(wanted[0].Service), leftOnOldNode))
+		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", strings.Join(restoredServices(wanted), ", "), leftOnOldNode))
 	}
 	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(wanted[0].System)))
 }

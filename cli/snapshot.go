@@ -80,9 +80,16 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 			s.Service += "/" + s.Container
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)))
+			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)+incompleteMark(s)))
 	}
 	return t.render(width) + coverageNotes(list, now.Location()) + verificationNotes(list)
+}
+
+func incompleteMark(s api.Snapshot) string {
+	if len(s.CutLacks) == 0 {
+		return ""
+	}
+	return "; incomplete: none of " + strings.Join(s.CutLacks, ", ") + " from that moment"
 }
 
 func strayMark(s api.Snapshot) string {
@@ -98,7 +105,8 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot [SERVICE...]",
 		Short: "Take a snapshot of services' data",
-		Long: "Take a snapshot of the data of the given services, or of all services with managed state.\n\n" +
+		Long: "Take a snapshot of the data of the given services, or of all services with managed state. The volumes of one\n" +
+			"application are copied at one moment.\n\n" +
 			"Databases are copied while they run. A directory that a process writes to is copied in two steps: first while the\n" +
 			"service runs, and then, while it is stopped or frozen for a moment, what has changed meanwhile.",
 		Example:           "  isonomia snapshot staff\n  isonomia snapshot --why 'before the migration' staff rooms --json",
@@ -117,16 +125,21 @@ func newSnapshotCommand(c *console) *cobra.Command {
 			if dryRun {
 				return showDryRun(cmd.Context(), c, client.PlanSnapshot, requests...)
 			}
-			taken, err := inOrder(cmd.Context(), client, api.StepSnapshot, requests, func(s api.SnapshotTaken) {
-				if !c.json {
-					c.sayf("%s", snapshotText(s))
+			var taken []api.SnapshotTaken
+			_, err := inOrder(cmd.Context(), client, api.StepSnapshot, joinSnapshots(cmd.Context(), client, requests), func(first api.SnapshotTaken) {
+				for _, s := range append([]api.SnapshotTaken{first}, first.With...) {
+					s.With = nil
+					taken = append(taken, s)
+					if !c.json {
+						c.sayf("%s", snapshotText(s))
+					}
 				}
 			})
 			if err != nil {
 				return err
 			}
 			if c.json {
-				return printList(c, taken)
+				return printList(c, inOrderOf(args, taken, func(s api.SnapshotTaken) string { return s.Service }))
 			}
 			if len(taken) == 0 {
 				c.sayf("No service of system %s has managed state.", system)
@@ -173,20 +186,22 @@ func snapshotText(s api.SnapshotTaken) string {
 
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
-	var yes, takeOver, force, dryRun, empty bool
+	var yes, takeOver, force, dryRun, empty, together bool
 	var from restoreSource
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
 		Short: "Replace services' data with a snapshot",
 		Long: "Replace the data of a service with a snapshot: the newest one, or the one with that number. Without SERVICE, every service\n" +
-			"that has a snapshot gets the data of its newest one.\n\n" +
+			"that has a snapshot goes back: the stores of an application together, to the newest moment at which all were saved.\n" +
+			"With --together the other stores of SERVICE's application go back to the moment of its snapshot.\n\n" +
 			"The service and those that use its data are stopped, its present data are saved as a new snapshot, the old snapshot is\n" +
 			"loaded and verified, and all are started again. So nothing is lost: what was written after the old snapshot is in the\n" +
 			"new one. If anything fails, the data are what they were.\n\n" +
 			"With --node the service also moves to that node. With --take-over a service whose node is down continues on another\n" +
 			"node from the snapshot; what its old node wrote later stays on that node. Its lease is waited out first. A service\n" +
 			"without a lease may still be running there, so switch that machine off if you can. For a PostgreSQL server or one of its\n" +
-			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION.\n\n" +
+			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION. Without SERVICE, all\n" +
+			"services whose data are on such nodes continue, from one moment.\n\n" +
 			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
 			"another system get the owners, roles and passwords of this one. The source does not change.\n\n" +
 			"With --at a service of type postgresql, or one database in it, returns to any time that its archive covers, here or on\n" +
@@ -196,8 +211,8 @@ func newRestoreCommand(c *console) *cobra.Command {
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if (node != "" || takeOver) && len(args) == 0 {
-				return usagef("for example isonomia restore staff@12 --node n3", "--node and --take-over are for one service")
+			if needsService := node != "" || together || takeOver && from.given(); needsService && len(args) == 0 {
+				return usagef("for example isonomia restore staff@12 --node n3", "--node, --together and a take-over from elsewhere are for one service")
 			}
 			if empty && len(args) == 0 {
 				return usagef("name the service", "--empty is for one service")
@@ -222,11 +237,10 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
 			}
-			wanted, err := from.requests(cmd.Context(), client, system, args)
+			wanted, err := from.restores(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
 			if err != nil {
 				return err
 			}
-			wanted[0].TakeOver, wanted[0].Force = takeOver, force // which are for one service
 			if dryRun {
 				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
 			}
@@ -234,12 +248,14 @@ func newRestoreCommand(c *console) *cobra.Command {
 				if err := c.askRestore(cmd.Context(), client, wanted, &from); err != nil {
 					return err
 				}
+			} else if len(wanted) > 1 { // a new backup may appear between their copies
+				c.bindToBackup(cmd.Context(), client, &from)
 			}
 			if wanted, err = from.copy(cmd.Context(), c, client, wanted); err != nil {
 				return err
 			}
 			if takeOver && !force && !c.json {
-				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", oneLine(wanted[0].Service))
+				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", strings.Join(restoredServices(wanted), " or "))
 			}
 			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
@@ -249,7 +265,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 			switch {
 			case err != nil || !c.json:
 				return err
-			case len(args) == 1:
+			case len(args) == 1 && !together:
 				return c.printJSON(done[0])
 			}
 			return printList(c, done)
@@ -263,24 +279,36 @@ func newRestoreCommand(c *console) *cobra.Command {
 	from.register(cmd)
 	dryRunFlag(cmd, &dryRun)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
+	cmd.Flags().BoolVar(&together, "together", false, "also restore the other stores of its application, from the same moment")
 	cmd.Flags().BoolVar(&empty, "empty", false, "start without data, because they were lost with a removed node")
 	for _, source := range []string{"node", "take-over", "from-system", "from-backup", "at"} {
-		cmd.MarkFlagsMutuallyExclusive("empty", source)
+		cmd.MarkFlagsMutuallyExclusive("empty", "together", source)
 	}
 	return cmd
 }
 
 // restoreAll performs restores in order. A take-over ends with the command, so that Ctrl-C can withdraw it while it waits
 // for a lease.
-func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, each func(api.Restored)) ([]api.Restored, error) {
+func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, each func(api.Restored)) (done []api.Restored, err error) {
+	note := func(first api.Restored) {
+		for _, one := range append([]api.Restored{first}, *cmp.Or(first.With, &[]api.Restored{})...) {
+			one.With = nil
+			done = append(done, one)
+			each(one)
+		}
+	}
 	if !wanted[0].TakeOver {
-		return inOrder(ctx, client, api.StepRestore, wanted, each)
+		_, err = inOrder(ctx, client, api.StepRestore, leadingRestores(wanted), note)
+		return done, err
 	}
-	done, err := client.Restore(ctx, wanted[0])
-	if err == nil {
-		each(done)
+	for _, req := range wanted {
+		one, err := client.Restore(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		note(one)
 	}
-	return []api.Restored{done}, err
+	return done, nil
 }
 
 // restoreOnto restores a snapshot on another node. That is a deployment, so it plans, asks and watches like one.
@@ -319,13 +347,7 @@ func restoreRequests(ctx context.Context, client *api.Client, system string, arg
 		if !slices.Contains(managed, s.Service) || s.Carrier != "" { // it returns with its server
 			continue
 		}
-		req := api.RestoreRequest{System: system, Service: s.Service}
-		if !s.CoversFrom.IsZero() || s.InheritedBy != "" { // an archive may need a time: say so before other services have gone back
-			if _, err := client.PlanRestore(ctx, req); err != nil {
-				return nil, err
-			}
-		}
-		out = append(out, req)
+		out = append(out, api.RestoreRequest{System: system, Service: s.Service})
 	}
 	if len(out) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has a snapshot to restore", Hint: "See isonomia snapshots."}
@@ -354,6 +376,9 @@ func sayRestored(c *console, done api.Restored) {
 	}
 	c.sayf("%s on %s has the data of snapshot %d again (%s), now also listed as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
+	if done.Warning != "" {
+		c.sayf("warning: %s", oneLine(done.Warning))
+	}
 	if done.Omitted != "" {
 		c.sayf("All tables are back, but this could not be built from them: %s. Fix the cause, and build it again.", oneLine(done.Omitted))
 	}

@@ -137,11 +137,15 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 	for _, s := range c.services {
 		components[state.CustodyKey(c.System, s.Name, s.Type)] = true
 	}
+	inStep := InStepAmong(c.Old, c.Snapshots, c.System, AfterLoss)
 	for _, key := range state.SortedKeys(components) {
 		_, name, typ := state.SplitCustodyKey(key)
 		r := state.RecoveredState{Component: key, ServerSQL: types.Of(typ).Migrates && c.Old.KeepsServerSQL(key)}
 		if c.Old.Custody.Has(key) {
 			r.Snapshots = UsableSnapshots(c.Snapshots, key)
+			if chosen, ok := inStep[key]; ok {
+				r.Snapshots = slices.DeleteFunc(r.Snapshots, func(x state.Snapshot) bool { return x.Generation > chosen.Generation })
+			}
 			for i := range r.Snapshots {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
@@ -150,6 +154,9 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 				}
 				x.SecondCopy = false
 				x.Contents, x.Volume = state.Contents{}, "" // they are of another log, and a member here may not know the fields
+				if c.State.Version < state.ApplicationVersion {
+					x.Cut = state.Cut{}
+				}
 			}
 			if ComesInCarrier(c.Old, c.Snapshots, key) {
 				r.Carrier = c.Old.Custody.At(key).Carrier

@@ -37,7 +37,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		return nil
 	}
 	needed := neededByRollback(s, system)
-	return slices.DeleteFunc(keys, func(key string) bool { return needed[key] })
+	return withoutPartners(s, system, slices.DeleteFunc(keys, func(key string) bool { return needed[key] }))
 }
 
 func isIncidental(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresApart }

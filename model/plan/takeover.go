@@ -42,7 +42,41 @@ func mayLose(p state.StatePolicy, wait time.Duration) time.Duration {
 
 // TakeOverOf returns the command that lets a component's state continue from a copy, and how long its node must be
 // fenced first. If no takeover is possible, why is the reason, as text for people.
+//
+// The stores of an application that were on one node leave it together, and from one moment.
 func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, wait time.Duration, why string) {
+	if cmd, wait, why = takeOverAlone(s, key, now); why != "" || s.Version < state.ApplicationVersion {
+		return cmd, wait, why
+	}
+	isUsable := func(x state.Copy) bool {
+		policy := s.PolicyOf(x.Component)
+		own, ever := takeOverAfter(policy)
+		isRecent := policy.Every == 0 || now.Sub(x.At) <= mayLose(policy, own)
+		return ever && isRecent && loadsUnasked(policy)(x)
+	}
+	best, _ := s.Copies(key).Best(loadsUnasked(s.PolicyOf(key)))
+	for _, mate := range StoresOf(s, cmd.System, cmd.Service) {
+		isBeside := mate.Service != cmd.Service && !mate.Replicates && s.Custody.At(mate.CustodyKey()).Node == cmd.Node
+		if !isBeside || !mustComeAlong(s, mate) {
+			continue
+		}
+		_, its, why := takeOverAlone(s, mate.CustodyKey(), now)
+		if why != "" {
+			return state.TakeOver{}, 0, fmt.Sprintf("it leaves only together with %s, and of that one: %s", mate.Service, why)
+		}
+		wait = max(wait, its)
+	}
+	cmd.Snapshot = s.InStep(best, cmd.Node, isUsable).Snapshot.Generation
+	return cmd, wait, ""
+}
+
+// mustComeAlong reports whether the other stores of r's application wait rather than go back in time without it.
+func mustComeAlong(s *state.State, r state.Instance) bool {
+	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
+	return IsComposeProject(in.Source) && takesOverBySchedule(s, r)
+}
+
+func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOver, wait time.Duration, why string) {
 	system, service, container := state.SplitCustodyKey(key)
 	c := s.Custody.At(key)
 	holder := cmp.Or(c.Node, c.From)
@@ -91,7 +125,16 @@ func byHand(s *state.State, key, holder string) string {
 	if _, ok := s.Copies(key).Best(state.Copy.Loads); !ok {
 		return "; no other node that is up has a usable snapshot of it, so start " + s.NodeName(holder) + " again"
 	}
-	_, service, _ := state.SplitCustodyKey(key)
+	system, service, _ := state.SplitCustodyKey(key)
+	stranded := 0
+	for component, held := range s.Custody.Refs(system + "/") {
+		if _, hasCopy := s.Copies(component).Best(state.Copy.Loads); held.Node == holder && held.Carrier == "" && hasCopy {
+			stranded++
+		}
+	}
+	if stranded > 1 {
+		return "; to fail over by hand: isonomia restore --take-over"
+	}
 	return "; to fail over by hand: isonomia restore " + service + " --take-over"
 }
 

@@ -46,11 +46,12 @@ type RestorePlan struct {
 	Instance state.Instance // whose data are replaced: for the take-over of a carried database, its server
 	Source   state.Snapshot // none in a promotion
 	Present  Safeguard
-	Stops    []string      // keys of the instances that use the data, and stop first
-	Node     string        // that gets the data; "": the leader chooses
-	LedBy    string        // the node that carries out the plan; "": the manager that was asked
-	Holder   state.Node    // the node that is down
-	Heir     state.Replica // that a promotion chooses, or a take-over gives up
+	Stops    []string         // keys of the instances that use the data, and stop first
+	Node     string           // that gets the data; "": the leader chooses
+	LedBy    string           // the node that carries out the plan; "": the manager that was asked
+	Holder   state.Node       // the node that is down
+	Heir     state.Replica    // that a promotion chooses, or a take-over gives up
+	With     []state.Snapshot // that other stores get in the same deployment
 }
 
 // Refusal says why a person's request about a state is not carried out.
@@ -154,6 +155,9 @@ func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Inten
 		Halt: map[string]bool{}}
 	if p.Source.Generation != 0 {
 		c.Returns = []state.Return{plan.ReturnTo(s, p.Source)}
+	}
+	for _, source := range p.With {
+		c.Returns = append(c.Returns, plan.ReturnTo(s, source))
 	}
 	for _, r := range s.SystemInstances(in.System) {
 		if r.Obsolete {

@@ -92,7 +92,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest data of %s within reach are in a backup, of %s", r.Service, takenAt(*best.Snapshot)),
 			Hint: fmt.Sprintf("To continue from those: %s --take-over --system %s", FromBackupCommand(r.Service, best), r.System)}
 	} else if best.IsStored() {
-		return *best.Snapshot, nil
+		return *s.InStep(best, s.Custody.At(r.CustodyKey()).Node, state.Copy.Loads).Snapshot, nil
 	}
 	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
 	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {

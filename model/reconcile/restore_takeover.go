@@ -25,6 +25,15 @@ func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded b
 	return holder, holder.Down && !onItsWay
 }
 
+// IsStranded reports whether the data of r are out of reach with their node, so that only a take-over lets it go on.
+func IsStranded(s *state.State, r state.Instance) bool {
+	if !r.Managed || r.Obsolete {
+		return false
+	}
+	_, stranded := strandedOn(s, r)
+	return stranded
+}
+
 func planTakeOver(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
 	if carrier := s.Custody.At(r.CustodyKey()).Carrier; carrier != "" {
 		return planForCarrier(s, carrier, holder, req)

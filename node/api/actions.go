@@ -21,6 +21,8 @@ type ActionPlan struct {
 	At time.Time `json:"at,omitzero"`
 	// Lost says that a restore has no present data to keep.
 	Lost bool `json:"lost,omitempty"`
+	// With are those of a request's further stores that go together with its service.
+	With Stores `json:"with,omitempty"`
 }
 
 // PlanDrain returns what Drain would do, or its refusal.

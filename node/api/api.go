@@ -121,6 +121,8 @@ type Instance struct {
 	Replicated bool `json:"replicated,omitempty"`
 	// Carrier names the service of type postgresql that has its data.
 	Carrier string `json:"carrier,omitempty"`
+	// Stranded says that its data are on a node that is down, so that it goes on only by a take-over.
+	Stranded bool `json:"stranded,omitempty"`
 	// Strict says that its commits wait for a replica.
 	Strict bool `json:"strict,omitempty"`
 	// Version tells people what it runs: the name of an image, a database server with its major version, or the beginning
@@ -319,6 +321,8 @@ type PlanRequest struct {
 	// everywhere.
 	Node     string `json:"node,omitempty"`
 	Snapshot uint64 `json:"snapshot,omitempty"`
+	// With are further stores that a restore gives a snapshot, where they are.
+	With Stores `json:"with,omitempty"`
 	// Args are added to the command of a job, for a run.
 	Args []string `json:"args,omitempty"`
 	// Instances is how many there are to be after a scale.

@@ -39,6 +39,10 @@ type Snapshot struct {
 	Carrier string `json:"carrier,omitempty"`
 	// InheritedBy is the service that has these data now, after a rename or a change of replicas. A restore goes there.
 	InheritedBy string `json:"inherited_by,omitempty"`
+	// CutWith names the other stores of its application that have a snapshot of the same moment, and CutLacks those that were
+	// to have one.
+	CutWith  []string `json:"cut_with,omitempty"`
+	CutLacks []string `json:"cut_lacks,omitempty"`
 }
 
 // SnapshotRequest is the body of POST /v1/snapshots.
@@ -46,6 +50,8 @@ type SnapshotRequest struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
 	Why     string `json:"why,omitempty"`
+	// With are stores to cut at the same moment. The plan says which can be.
+	With *Stores `json:"with,omitempty"`
 }
 
 // SnapshotTaken is the answer of POST /v1/snapshots.
@@ -57,6 +63,8 @@ type SnapshotTaken struct {
 	LeftOut []string `json:"left_out"`
 	// Warnings say what a restore of an imported dump may change.
 	Warnings []string `json:"warnings,omitempty"`
+	// With answers for those of the request.
+	With []SnapshotTaken `json:"with,omitempty"`
 }
 
 // RestoreRequest is the body of POST /v1/restore.
@@ -74,6 +82,9 @@ type RestoreRequest struct {
 	At time.Time `json:"at,omitzero"`
 	// Planned is from the plan of a take-over. If it is set, one that would lose more is refused.
 	Planned *RestoreSource `json:"planned,omitempty"`
+	// With are stores to restore in the same deployment. The plan says which can be. Those without a number get the snapshot
+	// of the same moment.
+	With *Stores `json:"with,omitempty"`
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,
@@ -94,6 +105,10 @@ type Restored struct {
 	Omitted string `json:"omitted,omitempty"`
 	// Promotion is set if a take-over used a replica, and no snapshot. Service is then its server.
 	Promotion *Promotion `json:"promotion,omitempty"`
+	// Warning says how the stores of the application may now disagree.
+	Warning string `json:"warning,omitempty"`
+	// With answers for those of the request.
+	With *[]Restored `json:"with,omitempty"`
 }
 
 // Kinds of events about data that are in no snapshot.

@@ -71,7 +71,9 @@ func (n *Server) previewSnapshot(ctx context.Context, req api.SnapshotRequest) (
 		if err != nil {
 			return api.ActionPlan{}, err
 		}
-		return snapshotPlan(s, r, n.cfg.Agent.FrozenForSnapshot), nil
+		p := snapshotPlan(s, r, n.cfg.Agent.FrozenForSnapshot)
+		p.With = n.cutMates(s, r, req.With)
+		return p, nil
 	})
 }
 
@@ -128,6 +130,10 @@ func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (ap
 }
 
 func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error) {
+	req, err := atOneMoment(s, req)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
 	s, req, _ = inPresentTerms(s, req)
 	d, err := decideRestore(s, req)
 	if err != nil {
@@ -158,6 +164,9 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	case reconcile.RestoreInPlace:
 		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{plan.ReturnTo(s, snap)})
 		p.addReplacement(s, d)
+	}
+	if err == nil && d.Method != reconcile.RestoreByTakeOver {
+		err = p.addMates(s, snap, req.With)
 	}
 	return p.ActionPlan, err
 }

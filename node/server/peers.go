@@ -59,6 +59,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.ServeStream(drill.CallObjects, n.lendObjects),
 
 		rpc.ServeEncoded(rpc.Ahead, n.cfg.Agent.HandleAhead),
+		rpc.Serve(rpc.Cut, n.handleCut),
+		rpc.Serve(rpc.Meet, n.cfg.Agent.HandleMeet),
 		rpc.ServeEncoded(rpc.Lock, n.cfg.Agent.Locks.Handle),
 		rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
 		rpc.ServeEncoded(rpc.Warm, n.cfg.Agent.HandleWarm),

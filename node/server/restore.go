@@ -28,6 +28,9 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 	}
 	req.System, req.By = systemOf(req.System), access.Asker(r.Context(), req.By)
 	n.awaitStart(r.Context(), req)
+	if len(req.With.All()) > 0 {
+		return n.restoreTogether(r, req)
+	}
 	if !req.At.IsZero() {
 		snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, At: req.At})
 		if err != nil {
@@ -73,9 +76,11 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 		case reconcile.RestoreByTakeOver:
 			return n.takeOver(ctx, s, p, req)
 		case reconcile.RestoreByDeployment:
-			return n.restoreInOrder(ctx, s, p, req.By)
+			return n.restoreInOrder(ctx, s, []reconcile.RestorePlan{p}, req.By)
 		default:
-			return n.cfg.Agent.Restore(ctx, p.Instance, p.Source)
+			out, err := n.cfg.Agent.Restore(ctx, p.Instance, p.Source)
+			out.Warning = reconcile.Disagreement(s, []state.Snapshot{p.Source})
+			return out, err
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -141,6 +142,8 @@ func (n *Server) listed(s *state.State, snap state.Snapshot) api.Snapshot {
 		out.CoversFrom, out.CoversUntil = snap.Archive.From, snap.Archive.Until
 	}
 	out.InheritedBy = s.InheritedBy(snap)
+	out.CutLacks = plan.MissingFromCut(s, snap)
+	out.CutWith = slices.DeleteFunc(slices.Clone(snap.Cut.Stores), func(name string) bool { return name == snap.Service || slices.Contains(out.CutLacks, name) })
 	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Carrier)
 	return out
 }

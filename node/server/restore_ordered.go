@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -38,7 +40,21 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
-	return planMove(s, p, fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name))
+	why := fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name)
+	named := map[string]bool{name: true}
+	for _, store := range req.With {
+		if named[store.Service] {
+			return change{}, &api.Error{Code: api.CodeUsage, Message: store.Service + " is named twice"}
+		}
+		named[store.Service] = true
+		mate, err := decideRestore(s, api.RestoreRequest{System: system, Service: store.Service, Generation: store.Generation})
+		if err != nil {
+			return change{}, err
+		}
+		p.With = append(p.With, mate.Source)
+		why += fmt.Sprintf(", with %s@%d", store.Service, mate.Source.Generation)
+	}
+	return planMove(s, p, why)
 }
 
 // planMove returns the deployment of a plan that names a node.
@@ -57,36 +73,67 @@ func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, erro
 		Origin: in.Origin, Why: why}), checkLoads(s, m.Instances, m.Returns)
 }
 
-// restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
-// clients wait. If the restore fails, it is rolled back.
-func (n *Server) restoreInOrder(ctx context.Context, s *state.State, p reconcile.RestorePlan, by string) (api.Restored, error) {
-	r, snap, began := p.Instance, p.Source, time.Now().UTC()
-	out := api.Restored{Service: r.Service, Node: n.fsm.State().NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
-	if r.Node == n.id.ID || !slices.Contains(snap.Holders, r.Node) {
-		if err := n.cfg.States.Reach(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
-			return out, err
+// restoreInOrder restores states in place as one deployment. The services that use them stop first, and their
+// clients wait. If one restore fails, all are rolled back.
+func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
+	began := time.Now().UTC()
+	var sources []state.Snapshot
+	for _, p := range plans {
+		sources = append(sources, p.Source)
+		fetchesItself := p.Instance.Node != n.id.ID && (len(plans) > 1 || slices.Contains(p.Source.Holders, p.Instance.Node))
+		if fetchesItself {
+			continue
+		}
+		if err := n.cfg.States.Reach(ctx, n.fsm.State(), p.Source); err != nil { // fail before the deployment begins
+			return api.Restored{}, err
 		}
 	}
-	rep, err := n.beginChange(ctx, restoreDeployment(n.fsm.State(), r, snap), by)
-	if err != nil {
-		return out, err
+	req := restoreDeployment(n.fsm.State(), plans[0].Instance, sources[0])
+	for _, source := range sources[1:] {
+		req.With = append(req.With, api.Store{Service: source.Service, Generation: source.Generation})
 	}
-	in, pause, err := n.awaitOutcome(ctx, r, rep)
+	rep, err := n.beginChange(ctx, req, by)
 	if err != nil {
-		return out, err
+		return api.Restored{}, err
 	}
-	if n.fsm.State().Custody.At(r.CustodyKey()).Node == "" && in.Outcome == state.Stuck {
-		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("restoring snapshot %d failed, and %s does not have its previous data back yet: %s", snap.Generation, r.Service, in.Reason),
-			Hint: fmt.Sprintf("They are saved, and the cluster keeps trying. See isonomia status --system %s.", r.System)}
+	in, pause, err := n.awaitOutcome(ctx, plans[0].Instance, rep)
+	if err != nil {
+		return api.Restored{}, err
 	}
 	if in.Outcome != state.Settled {
-		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %d failed: %s", r.Service, snap.Generation, cmp.Or(in.Reason, string(in.Outcome))),
-			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
+		return api.Restored{}, failedRestore(n.fsm.State(), in, sources)
 	}
-	out.Safety, out.Now = p.Recorded(s, n.fsm.State())
-	remarks := n.remarksOn(ctx, r, began)
-	out.Pause, out.SetAside, out.Omitted = pause, remarks.SetAside, remarks.Omitted
-	return out, nil
+	var all []api.Restored
+	for _, p := range plans {
+		out := n.remarksOn(ctx, p.Instance, began)
+		out.Service = p.Instance.Service
+		out.Node = s.NodeName(p.Instance.Node)
+		out.Generation = p.Source.Generation
+		out.Size = p.Source.Size
+		out.Pause = pause
+		out.Safety, out.Now = p.Recorded(s, n.fsm.State())
+		all = append(all, out)
+	}
+	all[0].Warning = reconcile.Disagreement(s, sources)
+	if len(all) > 1 {
+		all[0].With = new(all[1:])
+	}
+	return all[0], nil
+}
+
+// failedRestore says what has become of the data in a deployment that did not settle.
+func failedRestore(s *state.State, in state.Intent, sources []state.Snapshot) error {
+	var services, numbers []string
+	for _, snap := range sources {
+		if s.Custody.At(snap.CustodyKey()).Node == "" && in.Outcome == state.Stuck {
+			return &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("restoring snapshot %d failed, and %s does not have its previous data back yet: %s", snap.Generation, snap.Service, in.Reason),
+				Hint: fmt.Sprintf("They are saved, and the cluster keeps trying. See isonomia status --system %s.", snap.System)}
+		}
+		services = append(services, snap.Service)
+		numbers = append(numbers, strconv.FormatUint(snap.Generation, 10))
+	}
+	return &api.Error{Code: api.CodeRolledBack, Hint: fmt.Sprintf("See isonomia history --system %s.", sources[0].System),
+		Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %s failed: %s", strings.Join(services, " and "), strings.Join(numbers, " and "), cmp.Or(in.Reason, string(in.Outcome)))}
 }
 
 func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {

@@ -136,14 +136,22 @@ func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error)
 	if err != nil {
 		return nil, err
 	}
+	req.Why = cmp.Or(req.Why, "asked for")
+	if len(req.With.All()) > 0 {
+		return n.snapshotTogether(r.Context(), s, inst, req)
+	}
 	if snap, _, ok := state.InStore(s, inst); ok {
 		return api.SnapshotTaken{Snapshot: n.describe(snap), LeftOut: []string{}}, nil
 	}
 	return rpc.On(r.Context(), callSnapshot, n.nodes, inst.Node, req, func(ctx context.Context, req api.SnapshotRequest) (api.SnapshotTaken, error) {
-		t, err := n.cfg.Agent.TakeSnapshot(ctx, inst, cmp.Or(req.Why, "asked for"))
+		t, err := n.cfg.Agent.TakeSnapshot(ctx, inst, req.Why)
 		if err != nil {
 			return api.SnapshotTaken{}, err
 		}
-		return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}, nil
+		return n.describeTaken(t), nil
 	})
+}
+
+func (n *Server) describeTaken(t agent.Taken) api.SnapshotTaken {
+	return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -142,6 +143,7 @@ func (m *Manager) Uploading() map[string]bool {
 	keys := map[string]bool{}
 	for name, source := range m.sources.Range {
 		s := source.(*state.State)
+		maps.Copy(keys, plan.CutsForBackup(s, name.(string)))
 		for _, component := range plan.BackedUp(s, name.(string)) {
 			for _, snap := range plan.BackupSnapshots(s.ComponentSnapshots(component)) {
 				keys[snap.Key()] = true

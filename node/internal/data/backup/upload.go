@@ -30,8 +30,9 @@ type upload struct {
 	to       *repository.Upload
 	previous Backup
 	next     Backup
-	gaps     []string // what could not be read, and why
-	fatal    error    // the remote has failed
+	gaps     []string        // what could not be read, and why
+	fatal    error           // the remote has failed
+	cuts     map[string]bool // see plan.CutsForBackup
 }
 
 // backUp makes a backup of s. It goes on without what the cluster cannot read, and then also returns errIncomplete.
@@ -77,7 +78,7 @@ func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (_ *uploa
 	if err := w.publishKeys(ctx, r, s); err != nil {
 		return nil, err
 	}
-	u := &upload{worker: w, from: s}
+	u := &upload{worker: w, from: s, cuts: plan.CutsForBackup(s, w.remote.Name)}
 	if u.previous, err = w.newest(ctx, r); err != nil {
 		return nil, err
 	}
@@ -136,6 +137,11 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 	for failures := 0; ; {
 		chosen := plan.BackupSnapshots(candidates)
 		chosen = append(chosen, plan.ClosedChains(candidates, chosen, uploaded)...)
+		for _, snap := range candidates {
+			if u.cuts[snap.Key()] && !slices.ContainsFunc(chosen, func(x state.Snapshot) bool { return x.Generation == snap.Generation }) {
+				chosen = append(chosen, snap)
+			}
+		}
 		slices.SortFunc(chosen, func(a, b state.Snapshot) int { return cmp.Compare(b.Generation, a.Generation) })
 		i := slices.IndexFunc(chosen, func(snap state.Snapshot) bool { return !added[snap.Generation] })
 		if i < 0 {

@@ -34,7 +34,13 @@ func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapsho
 		}
 	}
 	snap, _, err := o.snapshotFor(to, req)
-	return snap, err
+	if err != nil || !req.WholeSystem || req.Generation != 0 {
+		return snap, err
+	}
+	if inStep, ok := plan.InStepAmong(o.state, o.snaps, snap.System, plan.AsAsked)[snap.CustodyKey()]; ok {
+		return inStep, nil
+	}
+	return snap, nil
 }
 
 // snapshotFor also reports whether the source had such data at all. Only if not does its error have a Where, by which a client

@@ -1,0 +1,210 @@
+package plan_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// album is an application on n1 with the volumes files and rows, each with a writer of its own.
+type album struct {
+	*modeltest.Cluster
+	now time.Time
+}
+
+const hourlyWithCopy = "every = \"1h\"\ncopies = 2"
+
+func newAlbum(t *testing.T, files, rows string) *album {
+	t.Helper()
+	volume := "service %q {\n type = \"volume\"\n state {\n%s\n}\n}\n"
+	text := fmt.Sprintf(volume+volume, "files", files, "rows", rows) +
+		imageService("db", mounting("rows", "")) + imageService("web", "depends_on = [\"db\"]\n"+mounting("files", ""))
+	c := imageCluster(t, text+modeltest.Pin(`db = ["n1"], web = ["n1"]`))
+	deployImages(t, c, text)
+	c.Settle()
+	return &album{Cluster: c, now: modeltest.Epoch}
+}
+
+// play takes snapshots a minute apart. "f1+r1" is a cut in which files has the content f1 and rows r1; in "f1+" rows fails;
+// "f1" is taken alone. n2 gets a copy of all without a "!".
+func (a *album) play(history string) {
+	for step := range strings.FieldsSeq(history) {
+		a.now = a.now.Add(time.Minute)
+		var cut state.Cut
+		if strings.Contains(step, "+") {
+			cut = state.Cut{At: a.now, Stores: []string{"files", "rows"}}
+		}
+		for _, id := range strings.FieldsFunc(step, func(r rune) bool { return r == '+' }) {
+			id, isUncopied := strings.CutSuffix(id, "!")
+			snap := a.AddSnapshot(map[byte]string{'f': "files", 'r': "rows"}[id[0]], state.Snapshot{ID: id, At: a.now, Cut: cut})
+			if !isUncopied {
+				a.Must(state.HoldSnapshots{Node: "id-n2", Items: []state.HeldSnapshot{{Key: snap.Key(), ID: id}}})
+			}
+		}
+	}
+}
+
+func albumStore(service string) string { return state.CustodyKey("default", service, "volume") }
+
+func (a *album) custody() string {
+	return a.S.Custody.At(albumStore("files")).Snapshot + " " + a.S.Custody.At(albumStore("rows")).Snapshot
+}
+
+// restored returns the contents that a restore of both volumes chooses, and "?" if it warns.
+func (a *album) restored(files uint64) string {
+	all, err := reconcile.AtOneMoment(a.S, []reconcile.RestoreRequest{{System: "default", Service: "files", Generation: files}, {System: "default", Service: "rows"}})
+	if err != nil {
+		return "refused"
+	}
+	var sources []state.Snapshot
+	for _, req := range all {
+		p, err := reconcile.PlanRestore(a.S, req)
+		if err != nil {
+			return err.Error()
+		}
+		sources = append(sources, p.Source)
+	}
+	if reconcile.Disagreement(a.S, sources) != "" {
+		return sources[0].ID + " " + sources[1].ID + "?"
+	}
+	return sources[0].ID + " " + sources[1].ID
+}
+
+func TestRestoreChoosesOneMoment(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		history string
+		files   uint64
+		want    string
+	}{
+		{"f1+r1 f2+r2", 0, "f2 r2"},
+		{"f1+r1 f2", 0, "f1 r1"},
+		{"f1+r1 f2+", 0, "f1 r1"},
+		{"f1+r1 f1+r2 f2", 0, "f1 r2"},
+		{"f1+r1 f2 r2", 0, "f2 r2?"},      // both have newer ones
+		{"f1+r1 f2 r1", 0, "f2 r1?"},      // rows was looked at since
+		{"f1+r1 f2+r2 f1", 0, "f1 r2?"},   // a restore of files is not undone
+		{"f1+r1 f2+r2 f1 r1", 0, "f1 r1"}, // both were restored
+		{"f1+r1 f2+r1 f3+r3", 1, "f1 r1"}, // rows had not changed
+		{"f1+r1 f2+r2 f1 r1", 2, "f2 r2"}, // forward again
+		{"f1+r1 f2 f3+r3", 2, "refused"},
+	} {
+		a := newAlbum(t, "", "")
+		a.play(tc.history)
+		if got := a.restored(tc.files); got != tc.want {
+			t.Errorf("%s, files@%d: %s, want %s", tc.history, tc.files, got, tc.want)
+		}
+	}
+}
+
+func TestStoresOutliveTheirNodeAtOneMoment(t *testing.T) {
+	t.Parallel()
+	byHand := func(order ...string) func(*album) {
+		return func(a *album) {
+			for _, service := range order {
+				p, err := reconcile.PlanRestore(a.S, reconcile.RestoreRequest{System: "default", Service: service, TakeOver: true})
+				if err != nil {
+					t.Fatal(err)
+				}
+				a.Must(p.TakeOver(a.S, reconcile.LeaseWait{MayRun: true}, false, a.now))
+			}
+		}
+	}
+	for way, goOn := range map[string]func(*album){
+		"files first": byHand("files", "rows"),
+		"rows first":  byHand("rows", "files"),
+		"leader":      func(a *album) { a.S = plan.WithTakeOvers(a.S, a.now) },
+		"remove":      func(a *album) { a.Must(state.RemoveNode{ID: "id-n1", At: a.now}) },
+	} {
+		for history, want := range map[string]string{
+			"f1+r1 f2+r2":  "f2 r2",
+			"f1+r1 f2!+r2": "f1 r1",
+			"f1+r1 f2+r2!": "f1 r1",
+			"f1+r1 f2":     "f1 r1",
+			"f1+r1 f1 r2":  "f1 r2", // a shutdown has saved both
+		} {
+			a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)
+			a.play(history)
+			a.Fenced("n1")
+			goOn(a)
+			if got := a.custody(); got != want {
+				t.Errorf("%s after %s: %s, want %s", way, history, got, want)
+			}
+		}
+	}
+}
+
+func TestBackupHasOneMoment(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, `every = "1m"`, `every = "24h"`)
+	a.play("f1+r1 f2")
+	files := func(going plan.Going) string {
+		var held []state.Snapshot
+		for key := range plan.CutsForBackup(a.S, "far") {
+			held = append(held, a.S.Snapshots.At(key))
+		}
+		return plan.InStepAmong(a.S, held, "default", going)[albumStore("files")].ID
+	}
+	if got := files(plan.AfterLoss); got != "f1" {
+		t.Errorf("a recovery gets %s", got)
+	}
+	a.play("f3 f4 f5 f6")
+	if asked, recovered := files(plan.AsAsked), files(plan.AfterLoss); asked != "f1" || recovered != "f6" {
+		t.Errorf("beyond the schedule of files, a restore gets %s and a recovery %s", asked, recovered)
+	}
+}
+
+func TestRetentionKeepsTheNewestCutWhole(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, "keep = 1", "keep = 2")
+	a.play("f1+r1 f2+r2 f3 f4")
+	a.Must(state.DropSnapshots{Keys: plan.Surplus(a.S, "default", func(service string) state.StatePolicy { return a.S.Policy("default", service) })})
+	var kept []string
+	for _, snap := range a.S.Snapshots.All() {
+		kept = append(kept, fmt.Sprint(snap.ID, plan.MissingFromCut(a.S, snap)))
+	}
+	if want := []string{"f2[]", "f4[]", "r1[files]", "r2[]"}; !slices.Equal(kept, want) {
+		t.Errorf("%v, want %v", kept, want)
+	}
+}
+
+func TestScheduledCut(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ files, rows, history, want string }{
+		{`every = "1h"`, `every = "1h"`, "f1+r1", "files regular"},
+		{`every = "5m"`, `every = "5m"`, "f1+r1 f2", "files incidental"}, // a person's snapshot has shifted it
+		{`every = "24h"`, `every = "1h"`, "f1+r1", ""},
+		{"", `every = "1h"`, "r1", ""},
+		{"every = \"24h\"\ncopies = 2", hourlyWithCopy, "f1+r1", "files incidental"}, // they are taken over together
+	} {
+		a := newAlbum(t, tc.files, tc.rows)
+		a.play(tc.history)
+		due, _ := plan.NextSnapshot(a.S, a.Instance("rows"))
+		got := ""
+		for _, part := range plan.ScheduledCut(a.S, a.Instance("rows"), due)[1:] {
+			got += a.S.Instances.At(part.Key).Service + " " + string(part.Kind)
+		}
+		if got != tc.want {
+			t.Errorf("%+v: with %q", tc, got)
+		}
+	}
+}
+
+func TestWorkerPausesNothingElsewhere(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, "", "")
+	parts := plan.AskedCut(a.S, a.Instance("rows"), []string{"files"}, a.now)
+	for _, isManager := range []bool{true, false} {
+		s := plan.WithNodes(a.S, func(n state.Node) state.Node { n.Server = isManager; return n }, "id-n2")
+		if plan.AdmitsCut(s, "id-n2", "id-n1", plan.StoresOf(s, "default", "rows"), parts) != isManager {
+			t.Errorf("manager: %v", isManager)
+		}
+	}
+}
