@@ -101,7 +101,7 @@ func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 		case mate.Node != r.Node || !canPause:
 		case endangered[mate.Service]:
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotIncidental})
-		case SnapshotInterval(s, mate.System, mate.Service) > 0:
+		case s.PolicyOf(mate.CustodyKey()).SecondCopy || AskedInterval(s, mate.System, mate.Service) > 0:
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotBystander})
 		}
 	}

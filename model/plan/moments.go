@@ -73,7 +73,8 @@ func withoutPartners(s *state.State, system string, surplus []string) []string {
 		if snap.IsChain() && keptChains[snap.Archive.Chain] {
 			return includes(newest[snap.Service]) || slices.ContainsFunc(kept, includes)
 		}
-		return slices.ContainsFunc(SortedValues(newest), includes)
+		isInTheWay := snap.SecondCopy && givesWay(s, snap)
+		return !isInTheWay && slices.ContainsFunc(SortedValues(newest), includes)
 	})
 }
 

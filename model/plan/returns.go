@@ -104,7 +104,25 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 		}
 	}
+	touchCutMates(s, system, generation, touched)
 	return touched
+}
+
+// touchCutMates adds the stores that were cut with a touched one ahead of the change, since most Compose files do not say which
+// program uses which database. Only stores with the newer defaults follow: for the others a rollback means what it has meant.
+func touchCutMates(s *state.State, system string, generation uint64, touched map[string]bool) {
+	ahead := map[string]bool{}
+	for _, x := range s.Snapshots.Refs(system + "/") {
+		if x.Of <= generation && x.Before > generation && !x.Cut.At.IsZero() {
+			ahead[x.Service] = true
+		}
+	}
+	for _, service := range state.SortedKeys(ahead) {
+		goesBack := func(mate string) bool { return ahead[mate] && touched[mate] }
+		if s.Policy(system, service).SecondCopy && slices.ContainsFunc(ApplicationOf(s, system, service), goesBack) {
+			touched[service] = true
+		}
+	}
 }
 
 // program returns a spec as text, without its host, ports and timeline.

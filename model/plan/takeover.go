@@ -73,6 +73,9 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 // mustComeAlong reports whether the other stores of r's application wait rather than go back in time without it.
 func mustComeAlong(s *state.State, r state.Instance) bool {
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
+	if s.PolicyOf(r.CustodyKey()).SecondCopy {
+		return true
+	}
 	return IsComposeProject(in.Source) && takesOverBySchedule(s, r)
 }
 

@@ -40,6 +40,7 @@ const captureTries = 3
 type cutStore struct {
 	cutOutcome
 	part     plan.CutPart
+	why      string
 	instance state.Instance
 	method   cutMethod
 	dumped   data.Dumped
@@ -56,6 +57,8 @@ type nodeCut struct {
 	moment  state.Cut
 	isLate  bool // the other nodes have gone on
 	release []func()
+	// room fails if the disk cannot spare what nobody has asked for.
+	room func() error
 }
 
 func (a *Agent) cutHere(ctx context.Context, s *state.State, q rpc.CutRequest, meet meeting) cutOutcomes {
@@ -67,10 +70,11 @@ func (a *Agent) cutHere(ctx context.Context, s *state.State, q rpc.CutRequest, m
 			r.Service = q.Service
 			all[part.Key] = cutOutcome{err: a.changing(r)}
 		case r.Node == a.cfg.Node:
-			c.stores = append(c.stores, &cutStore{part: part, instance: r})
+			c.stores = append(c.stores, &cutStore{part: part, instance: r, why: whyCut(s, q, part)})
 		}
 	}
 	slices.SortFunc(c.stores, func(x, y *cutStore) int { return cmp.Compare(x.part.Key, y.part.Key) })
+	c.room = sync.OnceValue(func() error { return a.roomForSecondCopy(ctx, s, c.stores[0].instance) })
 	c.run(ctx)
 	for _, x := range c.stores {
 		if x.method == byOwnCut && x.part.Wanted && x.err == nil {
@@ -177,6 +181,11 @@ func (c *nodeCut) meet(ctx context.Context, step rpc.CutStep) {
 func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
 	s := c.agent.cfg.Replica.State()
 	r := x.instance
+	if isUnasked := x.why == plan.WhySecondCopy || x.part.Kind == state.SnapshotBystander; isUnasked && !c.isCause(x) {
+		if err := c.room(); err != nil {
+			return err
+		}
+	}
 	if x.method = c.methodFor(ctx, s, x); x.method == byArchive || x.method == byOwnCut {
 		return nil
 	}
@@ -360,7 +369,7 @@ func (c *nodeCut) record(ctx context.Context, x *cutStore, at time.Time) (err er
 		x.New = true
 		x.Snapshot, err = x.position.Record(ctx, func(snap *state.Snapshot) {
 			snap.Cut = cut
-			snap.Why = c.why(x)
+			snap.Why = x.why
 			snap.Archive.Routine = !x.part.Wanted
 		})
 		return x.failure(err)
@@ -370,7 +379,7 @@ func (c *nodeCut) record(ctx context.Context, x *cutStore, at time.Time) (err er
 	}
 	snap := x.dumped.Snapshot
 	snap.At = at
-	snap.Why = c.why(x)
+	snap.Why = x.why
 	snap.Before = c.request.Before
 	snap.Incidental = x.part.Kind != state.SnapshotRegular
 	isForARestore := snap.Before > 0 && reconcile.IsBystander(s, r.CustodyKey())
@@ -384,14 +393,14 @@ func (c *nodeCut) record(ctx context.Context, x *cutStore, at time.Time) (err er
 	return err
 }
 
-func (c *nodeCut) why(x *cutStore) string {
+func whyCut(s *state.State, q rpc.CutRequest, part plan.CutPart) string {
 	switch {
-	case c.request.Every > 0 && x.part.Kind == state.SnapshotRegular:
-		return whyScheduled(c.agent.cfg.Replica.State(), x.instance)
-	case x.part.Wanted || c.request.Before > 0:
-		return c.request.Why
+	case q.Every > 0 && part.Kind == state.SnapshotRegular:
+		return plan.WhyScheduled(s, s.Instances.At(part.Key), time.Now())
+	case part.Wanted || q.Before > 0:
+		return q.Why
 	}
-	return "together with " + c.request.Service
+	return "together with " + q.Service
 }
 
 func (c *nodeCut) takeAlone(ctx context.Context, s *state.State, x *cutStore) (Taken, error) {

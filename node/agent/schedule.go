@@ -67,7 +67,7 @@ func (a *Agent) takeScheduled(ctx context.Context) {
 		taking.Go(func() {
 			defer done()
 			defer uncover()
-			a.takeDue(ctx, s, r, due, q)
+			a.schedule.note(r.Key, a.takeDue(ctx, s, r, due, q))
 		})
 		<-ahead.Done()
 	})
@@ -91,16 +91,17 @@ func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.
 	}
 }
 
-// whyScheduled returns the Why of a scheduled snapshot.
-func whyScheduled(s *state.State, r state.Instance) string {
-	return "every " + plan.SnapshotInterval(s, r.System, r.Service).String()
-}
-
-// takeDue leads one scheduled cut, and notes if r has failed in it.
-func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, due time.Time, q rpc.CutRequest) {
-	_, err := a.cutOne(ctx, s, q)
+// takeDue leads one scheduled cut. The result is nil unless r has failed in it.
+func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, due time.Time, q rpc.CutRequest) *missedSnapshot {
+	isSecondCopy := plan.WhyScheduled(s, r, time.Now()) == plan.WhySecondCopy
+	if isSecondCopy {
+		if err := a.roomForSecondCopy(ctx, s, r); err != nil {
+			return &missedSnapshot{due: due, retry: time.Now().Add(q.Every), why: briefly(err)}
+		}
+	}
+	taken, err := a.cutOne(ctx, s, q)
 	if err == nil || ctx.Err() != nil || errors.As(err, new(ChangingError)) {
-		return
+		return nil
 	}
 	a.cfg.Log.Warn("snapshot by schedule", "service", r.Service, "err", err)
 	a.cfg.emit("state-failed", r.InstanceSpec, "snapshot by schedule: %v", err)
@@ -108,9 +109,19 @@ func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, d
 	if errors.Is(err, activate.ErrBusy) {
 		pause = retryBusy
 	}
-	a.schedule.mu.Lock()
-	defer a.schedule.mu.Unlock()
-	a.schedule.failed[r.Key] = missedSnapshot{due: due, retry: time.Now().Add(min(q.Every, pause)), why: briefly(err)}
+	pause = min(q.Every, pause)
+	if isSecondCopy {
+		pause = max(pause, plan.RestAfter(taken.Pause))
+	}
+	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: briefly(err)}
+}
+
+func (sc *schedule) note(key string, missed *missedSnapshot) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if missed != nil {
+		sc.failed[key] = *missed
+	}
 }
 
 // mayBegin reports whether a snapshot that is due may be taken now. The long cut of a much rarer schedule does not hold it up.

@@ -125,7 +125,7 @@ func (n *Server) switchOver(ctx context.Context, s *state.State, d reconcile.Pro
 	if err != nil {
 		return err
 	}
-	in, _, err := n.awaitOutcome(ctx, d.Instance, rep)
+	in, _, err := n.awaitOutcome(ctx, []string{d.Instance.Service}, rep)
 	if err == nil && in.Outcome != state.Settled {
 		err = &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the switchover of %s failed: %s", d.Instance.Service, cmp.Or(in.Reason, string(in.Outcome))),
 			Hint: fmt.Sprintf("See isonomia status --system %s.", d.Instance.System)}

@@ -96,7 +96,7 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []rec
 	if err != nil {
 		return api.Restored{}, err
 	}
-	in, pause, err := n.awaitOutcome(ctx, plans[0].Instance, rep)
+	in, pause, err := n.awaitOutcome(ctx, stoppedBy(s, plans), rep)
 	if err != nil {
 		return api.Restored{}, err
 	}
@@ -159,8 +159,21 @@ func (n *Server) beginChange(ctx context.Context, req api.PlanRequest, by string
 	}
 }
 
-// awaitOutcome waits until an intent has ended, and says for how long the service was away.
-func (n *Server) awaitOutcome(ctx context.Context, r state.Instance, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
+// stoppedBy returns the services that some restores stop.
+func stoppedBy(s *state.State, plans []reconcile.RestorePlan) (services []string) {
+	for _, p := range plans {
+		services = append(services, p.Instance.Service)
+		for _, key := range p.Stops {
+			if user := s.Instances.At(key); user.Phase == state.Active && !user.Job && user.OnDemand == nil {
+				services = append(services, user.Service)
+			}
+		}
+	}
+	return services
+}
+
+// awaitOutcome waits until an intent has ended, and says for how long some of the services were away.
+func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
 	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
 		return in, 0, err
 	}
@@ -169,14 +182,16 @@ func (n *Server) awaitOutcome(ctx context.Context, r state.Instance, rep api.Dep
 	var since time.Time
 	for {
 		s := n.fsm.State()
-		active := slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool { return o.Phase == state.Active })
+		active := !slices.ContainsFunc(services, func(service string) bool {
+			return !slices.ContainsFunc(s.ServiceInstances(rep.System, service), func(o state.Instance) bool { return o.Phase == state.Active })
+		})
 		switch {
 		case !active && since.IsZero():
 			since = time.Now()
 		case active && !since.IsZero() && away == 0:
 			away = time.Since(since)
 		}
-		if in, ok := s.Intent(r.System, rep.Intent); !ok || in.Outcome.Final() || in.Outcome == state.Stuck {
+		if in, ok := s.Intent(rep.System, rep.Intent); !ok || in.Outcome.Final() || in.Outcome == state.Stuck {
 			return in, away, nil
 		}
 		select {
