@@ -56,16 +56,16 @@ func (s restoreSource) restores(ctx context.Context, client *api.Client, how api
 	if how.TakeOver && len(args) == 0 {
 		return strandedRestores(ctx, client, how.System, how.Force)
 	}
+	if together {
+		return restoresTogether(ctx, client, how.System, args)
+	}
 	wanted, err := s.requests(ctx, client, how.System, args)
 	if err != nil {
 		return nil, err
 	}
 	wanted[0].TakeOver = how.TakeOver
 	wanted[0].Force = how.Force
-	switch {
-	case together:
-		return withApplication(ctx, client, wanted[0])
-	case s.given(): // their copies are paired
+	if s.given() { // their copies are paired
 		return wanted, nil
 	}
 	return pairRestores(ctx, client, wanted)

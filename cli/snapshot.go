@@ -193,7 +193,8 @@ func newRestoreCommand(c *console) *cobra.Command {
 		Short: "Replace services' data with a snapshot",
 		Long: "Replace the data of a service with a snapshot: the newest one, or the one with that number. Without SERVICE, every service\n" +
 			"that has a snapshot goes back: the stores of an application together, to the newest moment at which all were saved.\n" +
-			"With --together the other stores of SERVICE's application go back to the moment of its snapshot.\n\n" +
+			"With --together the other stores of SERVICE's application go back to the moment of its snapshot; or name\n" +
+			"each of them, with its number.\n\n" +
 			"The service and those that use its data are stopped, its present data are saved as a new snapshot, the old snapshot is\n" +
 			"loaded and verified, and all are started again. So nothing is lost: what was written after the old snapshot is in the\n" +
 			"new one. If anything fails, the data are what they were.\n\n" +
@@ -208,7 +209,12 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"a remote. TIME is local unless it has an offset, as in RFC 3339 and the output of psql.",
 		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
 			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24\n  isonomia restore orders --at '2026-12-29 14:03:05'",
-		Args:              between(0, 1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if together {
+				return nil
+			}
+			return between(0, 1)(cmd, args)
+		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if needsService := node != "" || together || takeOver && from.given(); needsService && len(args) == 0 {
@@ -262,6 +268,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 					sayRestored(c, one)
 				}
 			})
+			if !c.json {
+				sayWayBack(c, wanted, done)
+			}
 			switch {
 			case err != nil || !c.json:
 				return err
@@ -385,10 +394,6 @@ func sayRestored(c *console, done api.Restored) {
 	if done.SetAside != "" {
 		c.sayf("Damaged data, which are in no snapshot, are set aside as %s. They stay until isonomia gc --strays.", oneLine(done.SetAside))
 	}
-	if done.Safety == 0 {
-		return // there were no earlier data to save
-	}
-	c.sayf("Its previous data are snapshot %d. To bring them back: isonomia restore %s@%d", done.Safety, oneLine(done.Service), done.Safety)
 }
 
 // parseGeneration splits SERVICE@GENERATION. The generation is 0 if there is none.

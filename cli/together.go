@@ -93,22 +93,31 @@ func restoresOf(system string, group api.Stores) (each []api.RestoreRequest) {
 	return each
 }
 
-// withApplication returns a restore, and those of the other stores of its application from the same moment.
-func withApplication(ctx context.Context, client *api.Client, req api.RestoreRequest) ([]api.RestoreRequest, error) {
-	managed, err := managedServices(ctx, client, req.System)
-	if err != nil {
-		return nil, err
+// restoresTogether returns the restores of the named stores. A single one brings the others of its application along.
+func restoresTogether(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
+	var stores api.Stores
+	for _, arg := range args {
+		service, generation, err := parseGeneration(arg)
+		if err != nil {
+			return nil, err
+		}
+		stores = append(stores, api.Store{Service: service, Generation: generation})
 	}
-	var rest api.Stores
-	for _, service := range managed {
-		rest = append(rest, api.Store{Service: service})
+	if len(args) == 1 {
+		managed, err := managedServices(ctx, client, system)
+		if err != nil {
+			return nil, err
+		}
+		for _, service := range managed {
+			stores = append(stores, api.Store{Service: service})
+		}
 	}
-	group, err := restoreGroup(ctx, client, req.System, api.Store{Service: req.Service, Generation: req.Generation}, rest)
-	if err == nil && len(group) == 1 {
-		err = &api.Error{Code: api.CodeConflict, Message: "no other store can be restored together with " + req.Service,
-			Hint: "Leave out --together. If its application has other stores, upgrade all nodes first."}
+	group, err := restoreGroup(ctx, client, system, stores[0], stores[1:])
+	if err == nil && len(group) < max(len(args), 2) {
+		err = &api.Error{Code: api.CodeConflict, Message: "--together is for several stores of one application, and found only " + strings.Join(group.Services(), ", "),
+			Hint: "See isonomia snapshots, or restore each by itself. All nodes must have this release."}
 	}
-	return restoresOf(req.System, group), err
+	return restoresOf(system, group), err
 }
 
 // leadingRestores leaves out the requests that an earlier one carries out.
@@ -155,4 +164,32 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 func inOrderOf[A any](services []string, answers []A, service func(A) string) []A {
 	slices.SortStableFunc(answers, func(a, b A) int { return slices.Index(services, service(a)) - slices.Index(services, service(b)) })
 	return answers
+}
+
+// sayWayBack names the command that undoes each restore.
+func sayWayBack(c *console, wanted []api.RestoreRequest, done []api.Restored) {
+	told := map[string]bool{}
+	for _, one := range done {
+		if one.Safety == 0 || told[one.Service] { // there were no other data to save
+			continue
+		}
+		var mates, back []string
+		if i := slices.IndexFunc(wanted, func(req api.RestoreRequest) bool { return req.Service == one.Service }); i >= 0 {
+			mates = wanted[i].With.Services()
+		}
+		for _, x := range done {
+			if x.Safety != 0 && (x.Service == one.Service || slices.Contains(mates, x.Service)) {
+				told[x.Service] = true
+				back = append(back, fmt.Sprintf("%s@%d", oneLine(x.Service), x.Safety))
+			}
+		}
+		switch {
+		case len(done) == 1:
+			c.sayf("Its previous data are snapshot %d. To bring them back: isonomia restore %s", one.Safety, back[0])
+		case len(back) == 1:
+			c.sayf("To bring the previous data back: isonomia restore %s", back[0])
+		default:
+			c.sayf("To bring the previous data back: isonomia restore --together %s", strings.Join(back, " "))
+		}
+	}
 }

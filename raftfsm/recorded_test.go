@@ -195,6 +195,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordBounds()
 	s.recordRecovery()
 	s.recordLosses()
+	s.recordCuts()
 
 	out := recordedLog{Entries: s.entries}
 	for _, state := range s.log[1:] {

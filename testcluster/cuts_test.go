@@ -5,6 +5,7 @@ package testcluster
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -131,6 +132,7 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	// A schedule cuts stores on two nodes.
 	const onFirst, onSecond = "placement: {nodes: [n1]}", "placement: {nodes: [n2]}"
 	p.deploy("backups: {every: 5s, keep: 50}", onFirst, onSecond)
+	c.Shape(c.Node(0), c.Node(1), Path{RoundTrip: 50 * time.Millisecond})
 	before = p.countsOn()
 	files := p.awaitCut(time.Now().Add(time.Second), 1)
 	after = p.countsOn()
@@ -145,6 +147,11 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	deployed(t, p.cli("snapshot"))
 	after = p.countsOn()
 	deployed(t, p.cli("snapshot", "db"))
-	deployed(t, p.cli("restore", "--yes"))
+	restored := p.cli("restore", "--yes")
+	deployed(t, restored)
 	p.isBackBetween(before, after)
+
+	_, undo, _ := strings.Cut(restored.Stdout, "previous data back: isonomia ")
+	deployed(t, cli(t, p.node, append(strings.Fields(undo), "--yes")...))
+	p.isBackBetween(after, math.MaxInt)
 }

@@ -141,6 +141,34 @@ func TestStoresOutliveTheirNodeAtOneMoment(t *testing.T) {
 	}
 }
 
+func TestNoStoreIsHandedBackAlone(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)
+	a.play("f1+r1")
+	a.Fenced("n1")
+	var memory reconcile.Memory
+	lead := func() {
+		for range 6 {
+			var cmds []state.Command
+			a.now = a.now.Add(time.Minute)
+			cmds, memory, _ = reconcile.Decide(a.S, a.View(time.Hour), memory, a.now)
+			a.Must(cmds...)
+		}
+	}
+	lead()
+	for range 8 {
+		a.Advance(a.Instance("rows"))
+	}
+	if rows := a.S.Custody.At(albumStore("rows")).Node; rows == "" || rows == "id-n1" {
+		t.Fatalf("rows are on %q: %s", rows, a.Where())
+	}
+	a.Up("n1")
+	lead()
+	if files := a.S.Custody.At(albumStore("files")); files.Snapshot != "f1" {
+		t.Errorf("files do not go back with the rows: %+v", files)
+	}
+}
+
 func TestBackupHasOneMoment(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, `every = "1m"`, `every = "24h"`)

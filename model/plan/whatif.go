@@ -31,8 +31,9 @@ func WithTakeOvers(s *state.State, now time.Time) *state.State {
 			t = *t.WithPrimary(key, heir.Node)
 		}
 	}
+	promoted := t // all stores choose their moment before any has left
 	for key := range s.Custody.All() {
-		cmd, _, why := TakeOverOf(&t, key, now)
+		cmd, _, why := TakeOverOf(&promoted, key, now)
 		if why == "" {
 			snap := t.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot))
 			t.Custody = t.Custody.Set(key, state.Custody{Snapshot: snap.ID, Timeline: state.TakenOver(s.Index, snap)})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -43,6 +44,17 @@ func (d *decision) handsBack(key string, a state.Attempt) bool {
 
 // otherVolumeHasLeft reports whether a volume that is taken over together with a component is in use on another node than from.
 func (d *decision) otherVolumeHasLeft(component, from string) bool {
+	system, service, _ := state.SplitCustodyKey(component)
+	isOfThisDeath := func(loss state.Loss) bool {
+		return loss.Node == from && loss.Base != "" && loss.At.Sub(d.s.Custody.At(component).Attempt.At).Abs() < time.Minute
+	}
+	for _, mate := range plan.StoresOf(d.s, system, service) {
+		wentBack := slices.ContainsFunc(d.s.LossesOf(mate.CustodyKey()), isOfThisDeath)
+		isInUse := d.s.Custody.At(mate.CustodyKey()).Node != ""
+		if wentBack && isInUse && mate.Service != service {
+			return true
+		}
+	}
 	return slices.ContainsFunc(d.s.LeaseGroup(state.LeaseKeyOf(component)), func(key string) bool {
 		system, service := state.SplitLeaseKey(key)
 		held := d.s.Custody.At(state.CustodyKey(system, service, types.Volume))

@@ -20,6 +20,8 @@ type actionDetails struct {
 	Force      bool   `json:"force"`
 	Undo       bool   `json:"undo"`
 
+	With *api.Stores `json:"with"`
+
 	On    bool     `json:"on"`
 	Hosts []string `json:"hosts"`
 
@@ -56,15 +58,22 @@ func (a subject) action(path string) string {
 	case strings.HasPrefix(path, "/v1/port-forward"):
 		return "port-forward " + a.Service + when(a.Port != "", " ", a.Port) + when(path == "/v1/port-forward", ", a connection")
 	case route == api.StepSnapshot:
-		return "snapshot " + a.Service
+		return "snapshot " + a.Service + describeStores(a.With)
 	case route == api.StepRestore:
-		return "restore " + a.Service + from + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
+		return "restore " + a.Service + from + describeStores(a.With) + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
 	case route != api.StepDeploy || a.Kind == "" || a.Kind == state.KindDeploy:
 		return ""
 	case a.Kind == state.KindRollback:
 		return "rollback" + when(a.To != 0, " to generation ", a.To) + when(a.WithState, ", with state")
 	}
-	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node)
+	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node) + describeStores(a.With)
+}
+
+func describeStores(with *api.Stores) string {
+	if len(with.All()) == 0 {
+		return ""
+	}
+	return ", with " + strings.Join(with.Services(), ", ")
 }
 
 // scope returns the system and the service by which the audit entry of a request is found.

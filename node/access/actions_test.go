@@ -22,6 +22,7 @@ func TestAuditOfActions(t *testing.T) {
 		`drain {"node": "n2", "undo": true}`:                            "/ undo the drain of n2",
 		`snapshots {"system": "shop", "service": "db"}`:                 "shop/db snapshot db",
 		`restore {"service": "db", "generation": 7, "take_over": true}`: "default/db restore db from snapshot 7, by take-over",
+		`restore {"service": "db", "with": [{"service": "files"}]}`:     "default/db restore db, with files",
 	} {
 		path, body, _ := strings.Cut(request, " ")
 		req := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/"+path, strings.NewReader(body))

@@ -118,6 +118,10 @@ func (a *Agent) askCut(ctx context.Context, s *state.State, node string, b *barr
 	if !a.cfg.isDown(node) {
 		answers, err = rpc.Ask(ctx, rpc.Cut, a.cfg.Peers, node, q)
 	}
+	if isRefusal := errors.As(err, new(*api.Error)); err != nil && !isRefusal {
+		a.cfg.Log.Info("no answer in a cut", "node", s.NodeName(node), "err", err)
+		err = errors.New("that node does not answer")
+	}
 	all := cutOutcomes{}
 	for _, part := range q.Parts {
 		answer := answers[part.Key]
