@@ -42,7 +42,7 @@ func newPlanCommand(c *console) *cobra.Command {
 			}
 			c.sayContext()
 			_, err = c.out.Write([]byte(c.inContext(renderPlan(plan, c.paint(), c.wrapWidth()))))
-			if status, failed := op.client.Status(cmd.Context(), op.req.System, false); failed == nil && len(plan.Changes) == 0 {
+			if status, failed := op.client.Status(cmd.Context(), op.req.System, false); failed == nil && !plan.ChangesServices() {
 				c.warn(strings.Join(phrase.NotRunning(status, c.now()), "; "))
 			}
 			return err
@@ -126,6 +126,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(summary, width), "\n"))
 		}
 	}
+	b.WriteString(renderCost(plan.FailureCost, p, width))
 	b.WriteString(planSQL(plan, p, width))
 	b.WriteString(planPlacements(plan, p, width))
 	return b.String() + renderWarnings(plan.Warnings, p, width)

@@ -117,7 +117,7 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	head += "; " + leaderText(all.Leader) + staleLine(all.Stale, all.AsOf, now) + "\n"
 	for _, s := range all.Systems {
 		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
-		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width)
+		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderCost(s.FailureCost, p, width)
 	}
 	return head + renderProblems(all.Problems, "", now, p, width)
 }

@@ -94,6 +94,9 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	if len(s.Instances) > 0 {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
+	if s.FailureCost != nil {
+		text += "\n" + renderCost(s.FailureCost, p, width)
+	}
 	text += renderProblems(problemsOf(s), s.System, now, p, width)
 	if len(s.Systems) > 0 {
 		text += "\nDeployed systems: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"

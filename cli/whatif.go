@@ -22,8 +22,8 @@ func (c *console) showForecast(plans []api.Plan) {
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w string) bool { return w == quorum.Message })
 		switch {
 		case len(plan.Outlook) > 0:
-			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width), renderWarnings(plan.Warnings, p, width))
-		case !plan.Empty || len(plan.Warnings) > 0:
+			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width)+renderCost(plan.FailureCost, p, width), renderWarnings(plan.Warnings, p, width))
+		case !plan.Empty || len(plan.Warnings) > 0 || plan.FailureCost != nil:
 			fmt.Fprint(c.out, "\n"+renderForecast(plan, p, width))
 		default:
 			continue
@@ -40,5 +40,5 @@ func renderForecast(plan api.Plan, p painter, width int) string {
 	if !plan.Empty {
 		return renderPlan(plan, p, width)
 	}
-	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderWarnings(plan.Warnings, p, width))
+	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderCost(plan.FailureCost, p, width)+renderWarnings(plan.Warnings, p, width))
 }

@@ -47,9 +47,11 @@ func TestScreenTellsTheTruth_Long(t *testing.T) {
 	awaitProblems()
 	shows("whatif down n3", "The quorum would hold")
 	shows("whatif down n2 n3", "The quorum would be lost", "it keeps serving")
+	shows("whatif down n1 n2 n3", "If n1, n2 and n3 die: web is down")
+	shows("status --system shop", "If a node dies: no service goes down")
 
 	plan := "plan --system shop " + m.WithVersion("2").Write(t)
-	shows(plan, "without an interruption: web")
+	shows(plan, "without an interruption: web", "If a node dies: no service goes down")
 	if err := os.WriteFile(filepath.Join(c.Node(1).DataDir(), "state", "shop", "web", "cache"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

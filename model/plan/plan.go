@@ -37,6 +37,8 @@ type Change struct {
 	Reasons []string
 	// Pause says why a restart or a move interrupts the service; "" if it does not, and for other actions.
 	Pause string
+	// PolicyOnly says that nothing changes but the policy of its snapshots.
+	PolicyOnly bool
 }
 
 func (c *Change) index() int {
@@ -255,7 +257,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})
 		}
 	}
-	p.tellReplicas(s, wanted)
+	p.tellProtection(s, wanted)
 	slices.SortStableFunc(p.Changes, func(a, b Change) int {
 		if a.Service != b.Service {
 			return strings.Compare(a.Service, b.Service)

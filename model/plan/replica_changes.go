@@ -28,31 +28,3 @@ func describeMove(s *state.State, old, r state.InstanceSpec) string {
 	}
 	return ""
 }
-
-// tellReplicas adds the changes of replicas and strict, for which no instance restarts.
-func (p *Plan) tellReplicas(s *state.State, wanted specs) {
-	for _, r := range wanted {
-		policy, changes := p.Policies[r.Service]
-		if !r.Replicates || !changes {
-			continue
-		}
-		var reasons []string
-		was := s.Policy(p.System, r.Service)
-		if policy.Replicas != was.Replicas {
-			reasons = append(reasons, fmt.Sprintf("replicas changed from %d to %d", was.Replicas, policy.Replicas))
-			if !was.Managed {
-				reasons[0] = fmt.Sprintf("replicas = %d", policy.Replicas)
-			}
-		}
-		if policy.Strict && !was.Strict {
-			reasons = append(reasons, "strict: commits wait while it has no replica")
-		} else if was.Strict && !policy.Strict {
-			reasons = append(reasons, "it is no longer strict")
-		}
-		if i := slices.IndexFunc(p.Changes, func(c Change) bool { return c.Service == r.Service }); i >= 0 {
-			p.Changes[i].Reasons = append(p.Changes[i].Reasons, reasons...)
-		} else if len(reasons) > 0 {
-			p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Reasons: reasons})
-		}
-	}
-}

@@ -146,7 +146,12 @@ func MayHoldSecondCopies(n state.Node) bool { return n.Server && !n.Left && !n.R
 
 // nodeOfData returns the node that has a service's data, or else is to get them.
 func nodeOfData(s *state.State, system, service string) string {
-	r, _ := wantedOf(s, system, service)
+	r, isDeployed := wantedOf(s, system, service)
+	if !isDeployed { // as in the State with which a first plan reckons
+		for _, held := range s.Custody.Refs(state.CustodyKey(system, service, "")) {
+			return held.Node
+		}
+	}
 	return cmp.Or(s.Custody.At(r.CustodyKey()).Node, r.Node)
 }
 

@@ -172,6 +172,8 @@ type Status struct {
 	Replicas  []Replica       `json:"replicas,omitempty"`
 
 	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
+	// FailureCost is by the copies that exist. It is absent if no live node has a service, and in a WatchEvent.
+	FailureCost *FailureCost `json:"failure_cost,omitempty"`
 }
 
 // Deployed says where the running model of a system came from.
@@ -379,6 +381,8 @@ type Change struct {
 	Job bool `json:"job,omitempty"`
 	// Index is as in Instance.
 	Index *int `json:"index,omitempty"`
+	// PolicyOnly says that nothing changes but the policy of its snapshots.
+	PolicyOnly bool `json:"policy_only,omitempty"`
 }
 
 // Plan is the answer of POST /v1/plan. Digest names the resulting manifest. A deploy sends it back, and is refused as
@@ -416,6 +420,8 @@ type Plan struct {
 	Quorum *Quorum `json:"quorum,omitempty"`
 	// Outlook says what becomes of each instance if the quorum is lost: keep or stop. The plan itself is then empty.
 	Outlook []Change `json:"outlook,omitempty"`
+	// FailureCost is by the policies after the change. In POST /v1/whatif it is for the nodes that fail, by the copies that exist.
+	FailureCost *FailureCost `json:"failure_cost,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

@@ -22,7 +22,7 @@ func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
 		return nil, c.checkAlive(ctx, d.System, fmt.Sprintf("generation %d is deployed already, but", d.Generation))
-	case len(d.Plan.Changes) == 0:
+	case !d.Plan.ChangesServices():
 		return nil, c.checkAlive(ctx, d.System, "no service was changed, and")
 	}
 	return nil, nil

@@ -35,6 +35,7 @@ import (
 type change struct {
 	plan  plan.Plan
 	draft plan.Draft
+	model *config.Model // nil unless planModel has composed it
 	// same is true if not even the text of the model differs from that of the newest intent.
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
@@ -119,6 +120,7 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 		return change{}, err
 	}
 	u := newChange(s, system, m, d)
+	u.model = parsed
 	if d.Kind == state.KindDeploy {
 		u.strangers, u.equipment = plan.Strangers(s, system, m), plan.EquipmentForFailover(parsed, d.Excluded)
 	}
@@ -353,6 +355,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	for _, c := range u.plan.Changes {
 		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
 		a.Job = jobs[c.Service]
+		a.PolicyOnly = c.PolicyOnly
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -89,6 +90,9 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
 		view.AddVersions(&st, ParseModel, s)
+		if seen.Leader != "" { // else State does not know which nodes are up
+			st.FailureCost = n.costs.of(s, system, plan.VotersIn(s, seen.Voters))
+		}
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
 		out.Systems = append(out.Systems, st)
 	}

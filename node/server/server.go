@@ -91,6 +91,7 @@ type Server struct {
 	cfg     Config
 	known   *knowledge
 	wanted  *wantedCache
+	costs   costCache
 	members *members
 	deploys *deploys
 	drills  *drill.Service

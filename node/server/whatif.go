@@ -39,7 +39,18 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	if q := health.CountQuorum(then, n.observeCluster(s)); !req.Drained && q.Voters > 0 { // a drained node still votes
 		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
 	}
-	return whatIf(s, then, quorum, func(system string) bool { return access.MaySee(r.Context(), s, system) })
+	visible := func(system string) bool { return access.MaySee(r.Context(), s, system) }
+	plans, err := whatIf(s, then, quorum, visible)
+	if err != nil || req.Drained || len(ids) == 0 {
+		return plans, err
+	}
+	for i, p := range plans {
+		cost := presentCost(s, p.System, plan.VotersIn(s, Voters(n.fsm)), ids...)
+		if isAffected := cost != nil && len(cost.Down)+len(cost.Lost) > 0; isAffected && visible(p.System) {
+			plans[i].FailureCost = cost
+		}
+	}
+	return plans, nil
 }
 
 // whatIf returns a plan for each visible system. then is s with the nodes in question.

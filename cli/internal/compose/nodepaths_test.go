@@ -3,6 +3,7 @@ package compose
 import (
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,6 +87,11 @@ func TestNoTakeOverWithoutThePath(t *testing.T) {
 	t.Parallel()
 	c := newSite(t)
 	c.run(web + "    volumes: ['/srv/data:/data', 'db:/db']\nvolumes: {db: }\nx-isonomia: {copies: 2, backups: {every: 1h}}")
+	voters := plan.VotersIn(c.S, []string{"id-n1", "id-n2", "id-n3"})
+	cost := plan.StakesOf(config.ParseKnown, c.S, "default", voters, modeltest.Epoch).CostOfAny()
+	if !cost.Down[0].Stranded || !slices.ContainsFunc(cost.Lost, func(f plan.Fate) bool { return f.Path == "/srv/data" }) {
+		t.Errorf("a dead node costs %+v", cost)
+	}
 	c.Fenced(c.nodeOf("web"))
 	if _, _, why := plan.TakeOverOf(c.S, c.Instance("volume-db").CustodyKey(), modeltest.Epoch); !strings.Contains(why, "/srv/data") {
 		t.Error(why)

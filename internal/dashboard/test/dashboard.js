@@ -133,6 +133,7 @@ await step("a node is clicked away", async () => {
   await see(`webFrom ${node}`, ".newcomer");
   await page.reload();
   await see(`web from ${node} to`, ".changes");
+  await see(`If ${node} dies:`, ".notice");
   await inspect();
 });
 

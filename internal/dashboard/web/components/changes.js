@@ -1,6 +1,7 @@
 // The lines of a plan, or of a past generation.
 import { label } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { failureCost } from "./cost.js";
 import { icon } from "./icon.js";
 import { bounded } from "./lists.js";
 import { notice } from "./status.js";
@@ -57,5 +58,6 @@ export function planDetails(plans, warnings = []) {
         bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`)),
       ),
     changeList(changes),
+    plans.map((plan) => failureCost(plan.failure_cost, plans.length > 1 ? plan.system : "")),
   ];
 }

@@ -15,29 +15,12 @@ export function useWhatIf(nodes) {
   );
 }
 
-/**
- * Data cannot be fetched from a failed node, so a service with state leaves it only from a replica or a snapshot.
- * @param {Api["Plan"][]} plans @param {Api["Instance"][]} lost the instances on the failed nodes
- */
-function lostWrites(plans, lost) {
-  const moved = new Set(
-    plans.flatMap(({ system, changes }) => changes.map(({ service, from }) => `${system} ${service} ${from}`)),
-  );
-  const names = lost
-    .filter(({ managed, replicated }) => managed && !replicated)
-    .filter(({ system, service, node }) => moved.has(`${system} ${service} ${node}`))
-    .map(({ service }) => service);
-  const text = `${names.join(", ")} would go on from a snapshot.`;
-  return names.length > 0 && notice("warning", html`<p><strong>Recent writes would be missing:</strong> ${text}</p>`);
-}
-
-/** @param {Api["Plan"][]} plans @param {Api["Instance"][]} lost */
-export function forecast(plans, lost) {
+/** @param {Api["Plan"][]} plans */
+export function forecast(plans) {
   const quorum = plans[0]?.quorum;
   return html`
     <div class="card padded stack">
       ${quorum?.lost && notice("critical", quorum.message)}
-      ${lostWrites(plans, lost)}
       ${planDetails(plans)}
       ${plans.flatMap(changesOf).length === 0 && html`<p class="muted">No service would move.</p>`}
       ${quorum?.lost === false && html`<p class="row muted small">${sign("ok")}${quorum.message}</p>`}

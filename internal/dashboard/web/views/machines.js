@@ -46,7 +46,6 @@ export function Machines({ status }) {
   const away = without.split(",").filter(Boolean);
   const whatIf = useWhatIf(away);
   const plans = whatIf.data?.filter(({ system }) => system === status.system) ?? [];
-  const lost = status.instances.filter(({ node }) => away.includes(node));
   const changes = plans.flatMap(changesOf);
   const instances = Map.groupBy(urgentFirst(status.instances), ({ node }) => node);
   const edges = Map.groupBy(useQuery("/v1/graph", { system: status.system }).data?.edges ?? [], ({ from }) => from);
@@ -111,7 +110,7 @@ export function Machines({ status }) {
     away.length > 0 &&
       section(
         `If ${away.join(" and ")} failed`,
-        loaded(whatIf, () => forecast(plans, lost)),
+        loaded(whatIf, () => forecast(plans)),
         html`
           <span class="muted small">A simulation: nothing is changed.</span>
           <button class="link" onClick=${() => setWithout("")}>Reset</button>

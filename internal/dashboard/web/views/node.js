@@ -14,12 +14,8 @@ import { DiskSection } from "./disk.js";
 import { Instances } from "./instances.js";
 import { replicaSection } from "./replicas.js";
 
-/** @param {{node: string, instances: Api["Instance"][]}} props */
-const IfItFails = ({ node, instances }) =>
-  section(
-    `If ${node} failed`,
-    loaded(useWhatIf([node]), (plans) => forecast(plans, instances)),
-  );
+/** @param {{node: string}} props */
+const IfItFails = ({ node }) => section(`If ${node} failed`, loaded(useWhatIf([node]), forecast));
 
 /** @param {Api["Member"]} member */
 function details({ version, rtt, via, note, sick, relays, attributes }) {
@@ -75,7 +71,7 @@ export function NodePage({ overview, node }) {
             : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
         ),
       replicaSection({ replicas, namedBy: "Service" }),
-      status === "alive" && h(IfItFails, { node, instances }),
+      status === "alive" && h(IfItFails, { node }),
       h(DiskSection, { node }),
       section("Machine", details(member)),
     ];

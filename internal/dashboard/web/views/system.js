@@ -1,5 +1,6 @@
 import { rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
+import { failureCost } from "../components/cost.js";
 import { briefProgress, deployedBy, deployment } from "../components/deployment.js";
 import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
@@ -35,7 +36,7 @@ function page(status, problems, tab) {
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
     tab !== "history" && [deployment(status), problemList(problems)],
-    tab === "" && h(LatestChange, { status }),
+    tab === "" && [failureCost(status.failure_cost), h(LatestChange, { status })],
   ];
 }
 

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+// plannedCost returns what a dead node would cost after a change, and the warnings that go with that.
+func plannedCost(s *state.State, u change, voters plan.Voters) (*api.FailureCost, []string) {
+	d := u.draft
+	in, isAdjustment := s.Intent(u.plan.System, d.Intent)
+	if !isAdjustment {
+		in = state.Intent{System: u.plan.System, Source: d.Source, Packages: d.Packages, Schemas: d.Schemas, Excluded: d.Excluded}
+	}
+	if d.Scaled != nil {
+		in.Scaled = d.Scaled
+	}
+	m := u.model
+	if m == nil {
+		var diags config.Diagnostics
+		if m, diags = plan.StoredModel(ParseModel, s, in); diags.HasErrors() {
+			return nil, nil
+		}
+	}
+	stakes := u.plan.Stakes(s, in, m, voters, time.Now())
+	if stakes == nil {
+		return nil, nil
+	}
+	cost := view.FailureCost(s, in, stakes.CostOfAny())
+	if isAdjustment {
+		return cost, nil
+	}
+	return cost, stakes.Disagreements(in.Source)
+}
+
+// presentCost returns what the death of these nodes would cost a system now. Without nodes, it is that of any one.
+func presentCost(s *state.State, system string, voters plan.Voters, dead ...string) *api.FailureCost {
+	stakes := plan.StakesOf(ParseModel, s, system, voters, time.Now())
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	switch {
+	case stakes == nil:
+		return nil
+	case len(dead) == 0:
+		return view.FailureCost(s, in, stakes.CostOfAny())
+	}
+	return view.FailureCost(s, in, stakes.CostOf(dead...), dead...)
+}
+
+// costCache keeps those who poll the status from parsing a model each time.
+type costCache struct {
+	bySystem sync.Map // of cachedCost
+}
+
+type cachedCost struct {
+	inputs costInputs
+	at     time.Time
+	cost   *api.FailureCost
+}
+
+type costInputs struct {
+	system state.System
+	index  uint64 // 0 during a deployment, which changes State all the time
+	voters string
+}
+
+// costLife bounds the use of a cached cost, because copies grow old without a change of State.
+const costLife = 10 * time.Second
+
+func (c *costCache) of(s *state.State, system string, voters plan.Voters) *api.FailureCost {
+	sys, deployed := s.Systems.Get(system)
+	if !deployed {
+		return nil
+	}
+	inputs := costInputs{system: sys, voters: strings.Join(voters.Up, " ")}
+	if in, _ := s.Intent(system, sys.Intent); in.Outcome != state.Running {
+		inputs.index = s.Index
+	}
+	entry, _ := c.bySystem.Load(system)
+	had, _ := entry.(cachedCost)
+	if had.inputs != inputs || time.Since(had.at) > costLife {
+		had = cachedCost{inputs, time.Now(), presentCost(s, system, voters)}
+		c.bySystem.Store(system, had)
+	}
+	return had.cost
+}

@@ -1,0 +1,188 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+var downtimes = map[plan.Downtime]struct{ name, text string }{
+	plan.NoDowntime:      {"none", ""},
+	plan.UntilSpare:      {"spare", "for seconds"},
+	plan.UntilPromotion:  {"promotion", "for about"},
+	plan.UntilNewReplica: {"new_replica", "until a new replica is in sync"},
+	plan.UntilTakeOver:   {"take_over", "for about"},
+	plan.UntilOperator:   {"operator", "until you fail over by hand"},
+	plan.UntilReturn:     {"return", "until the node is back"},
+}
+
+var losses = map[plan.DataLoss]string{plan.LosesNothing: "none", plan.LosesWrites: "writes", plan.LosesAll: "all"}
+
+// FailureCost puts a cost into words, and its remedy into the language of the intent's source. dead are the ids of the nodes
+// that were asked about; without any, the cost is that of any one node.
+func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string) *api.FailureCost {
+	out := &api.FailureCost{Nodes: []string{}, Downtime: downtimes[plan.NoDowntime].name, Loss: losses[plan.LosesNothing]}
+	ids := slices.Clone(dead)
+	for _, f := range slices.Concat(cost.Down, cost.Lost) {
+		ids = append(ids, f.Node)
+	}
+	for _, id := range distinct(ids) {
+		out.Nodes = append(out.Nodes, s.NodeName(id))
+	}
+	slices.Sort(out.Nodes)
+	premise := "If a node dies"
+	if len(dead) > 0 || len(out.Nodes) == 1 {
+		premise = "If " + subject(out.Nodes, "dies", "die")
+	} else if len(out.Nodes) > 1 {
+		premise += ", at worst"
+	}
+	downtime := addDowntime(out, cost.Down)
+	loss := addLoss(out, cost.Lost)
+	out.Message = premise + ": " + downtime + "; " + loss + "."
+	if r := cost.Remedy; r.Kind != "" {
+		message, paste := describeRemedy(r, plan.IsComposeProject(in.Source))
+		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: message, Paste: withSystem(s, in.System, paste)}
+	}
+	return out
+}
+
+// addDowntime fills in the fields about downtime, and returns their text.
+func addDowntime(out *api.FailureCost, down []plan.Fate) string {
+	if len(down) == 0 {
+		return "no service goes down"
+	}
+	hasProgram := slices.ContainsFunc(down, func(f plan.Fate) bool { return !f.Passive })
+	for _, f := range down {
+		out.QuorumLost = out.QuorumLost || f.NoQuorum
+		if !f.Passive || !hasProgram {
+			out.Down = append(out.Down, f.Service)
+		}
+	}
+	worst := down[0]
+	out.Down = distinct(out.Down)
+	out.Downtime = downtimes[worst.Downtime].name
+	text := subject(out.Down, "is", "are") + " down " + downtimes[worst.Downtime].text
+	if worst.Downtime != plan.UntilPromotion && worst.Downtime != plan.UntilTakeOver {
+		return text
+	}
+	out.DownSeconds = int(worst.Wait.Seconds())
+	if worst.Wait > 2*time.Minute {
+		worst.Wait = worst.Wait.Round(time.Minute)
+	}
+	return text + " " + units.Duration(worst.Wait)
+}
+
+// addLoss fills in the fields about lost data, and returns their text.
+func addLoss(out *api.FailureCost, lost []plan.Fate) string {
+	if len(lost) == 0 {
+		return "no data are lost"
+	}
+	for _, f := range lost {
+		out.Lost = append(out.Lost, cmp.Or(f.Path, f.Service))
+	}
+	worst := lost[0]
+	out.Lost = distinct(out.Lost)
+	out.Loss = losses[worst.Loss]
+	if worst.Loss == plan.LosesAll {
+		return "the only copy of " + few(out.Lost) + " is lost with its disk"
+	}
+	out.Copy = string(state.CopySnapshot)
+	source := "second copy"
+	if worst.IsBackup {
+		out.Copy = string(state.CopyBackup)
+		source = "backup"
+	}
+	out.CopyAt = worst.CopyAt
+	age := units.Duration(worst.Age.Truncate(time.Minute)) + " old"
+	if worst.CopyAt.IsZero() {
+		out.CopyEverySeconds = int(worst.Age.Seconds())
+		age = "every " + units.Duration(worst.Age)
+	} else if worst.Age < time.Minute {
+		age = "under 1m old"
+	}
+	return fmt.Sprintf("%s the writes since the %s (%s)", subject(out.Lost, "loses", "lose"), source, age)
+}
+
+func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
+	either := func(yaml, hcl string) string {
+		if isCompose {
+			return yaml
+		}
+		return hcl
+	}
+	services := few(r.Services)
+	switch r.Kind {
+	case plan.RemedyRemote:
+		return "Add a backup:", "isonomia backup remote add NAME URL"
+	case plan.RemedyManagers:
+		return "Failover needs a quorum, and so three managers:", "isonomia node add" + strings.Repeat(" USER@HOST", r.Count)
+	case plan.RemedyRevive:
+		return "Failover needs a quorum, so bring back the voters that are down:", "isonomia members"
+	case plan.RemedyVolume:
+		return "Better: give " + services + " a volume in place of the node's path.", ""
+	case plan.RemedyManage:
+		return "Better: remove " + either("managed: false", "managed = false") + " for " + services + ".", ""
+	case plan.RemedyPlace:
+		return "No other node can take " + services + "; see why:", "isonomia plan --explain=" + r.Services[0]
+	case plan.RemedySnapshot:
+		if len(r.Services) > fewNames {
+			return "To copy now:", "isonomia snapshot"
+		}
+		return "To copy now:", "isonomia snapshot " + strings.Join(r.Services, " ")
+	case plan.RemedyTakeOver:
+		return "Better: remove " + either("take_over: never", `take_over = "never"`) + " for " + services + ".", ""
+	case plan.RemedyReplicas:
+		return "Better, in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
+	case plan.RemedyInstances:
+		return "Better, in " + services + " if it can run twice:", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
+	}
+	settings := []string{fmt.Sprintf(either("every: %s", "every = %q"), quantity.Duration(r.Every))}
+	if r.Freeze {
+		settings = append(settings, either("freeze: true", "freeze = true"))
+	}
+	if r.NoTakeOver {
+		settings = append(settings, either("take_over: never", `take_over = "never"`))
+	}
+	if !isCompose { // HCL takes only one attribute on a line
+		return "Better, in the state block of " + services + ":", fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))
+	}
+	paste = fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
+	if len(r.Writers) > 0 {
+		return "Better, in " + few(r.Writers) + ":", paste
+	}
+	return "Better, at the top of the file:", paste
+}
+
+func distinct(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// fewNames is how many names a sentence takes in a row.
+const fewNames = 3
+
+func few(names []string) string {
+	switch n := len(names); {
+	case n > fewNames:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:fewNames-1], ", "), n-fewNames+1)
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
+}
+
+// subject returns names with the verb that agrees with them.
+func subject(names []string, singular, plural string) string {
+	if len(names) == 1 {
+		return names[0] + " " + singular
+	}
+	return few(names) + " " + plural
+}
