@@ -32,14 +32,8 @@ func (t *translator) noteData(s *store, hasFiles bool) {
 	if hasFiles {
 		s.data.Dir, s.data.Shown = s.path, t.relative(s.path)
 		s.data.Omissions = func() (Omissions, error) { return t.omissions(s.path) }
-		t.warnOfData(s)
 	}
 	t.Data[s.name] = s.data
-}
-
-func (t *translator) warnOfData(s *store) {
-	t.warn(s.at, "If no service writes to it, add :ro wherever it is mounted: then each deploy brings your edits.",
-		"%s is data: the first deploy copies it, and later edits here do not arrive", t.relative(s.path))
 }
 
 const (

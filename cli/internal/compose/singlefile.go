@@ -18,7 +18,7 @@ func (t *translator) singleFile(s *service, m mount) {
 		t.warn(m.at, "Add :ro. If the program must write to it, mount its directory.", "%s is mounted read-only, and each deploy brings its edits", shown)
 	case !private && t.isData(m.Source):
 		if t.takesEffect(m.at, "%s is mounted read-only", shown) {
-			t.warn(m.at, "If no service writes to it, add :ro wherever it is mounted.", "%s is data: the first deploy copies it, and later edits here do not arrive", shown)
+			t.warn(m.at, "If no service writes to it, add :ro wherever it is mounted.", copiedOnce, shown)
 			t.dataFile(s, m)
 			return
 		}

@@ -321,6 +321,7 @@ func (t *translator) configMount(at place, ref types.FileReferenceConfig) {
 func (t *translator) store(s *store) {
 	t.block(s.at, "service", s.name, func() {
 		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
+		t.warnOfDirectory(s)
 		entries, err := os.ReadDir(s.path)
 		switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
 		case imported:
@@ -346,7 +347,5 @@ func (t *translator) storeFiles(s *store) {
 		t.set(s.at, "unpack", false)
 		return
 	}
-	if t.omitPrivate(s); s.isVolume {
-		t.warnOfData(s)
-	}
+	t.omitPrivate(s)
 }

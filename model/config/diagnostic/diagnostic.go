@@ -179,6 +179,10 @@ func (w *textWriter) window(cells []string, from, to int) ([]string, int, int) {
 func (w *textWriter) paragraph(text, color string) {
 	const indent = "  "
 	for _, par := range strings.Split(text, "\n") {
+		if strings.HasPrefix(par, indent+"isonomia ") { // a folded command could not be pasted
+			w.out.WriteString(indent + w.paint(color, screen.Printable(par)) + "\n")
+			continue
+		}
 		line := ""
 		for _, word := range strings.Fields(screen.Printable(par)) {
 			if line != "" && w.width > 0 && screen.Columns(screen.Characters(indent+line+" "+word)) > max(w.width, 20) {

@@ -1,0 +1,74 @@
+package compose
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
+)
+
+// Under Docker, the machine and the container share a directory of the project. Here the container has a copy.
+
+const (
+	copiedOnce  = "%s is data: the first deploy copies it, later edits here do not arrive, and what services write does not appear here"
+	useNodePath = "To share files with a node's own programs, mount an absolute path outside the project."
+)
+
+// warnOfDirectory says so for all but read-only directories with files, which are configuration.
+func (t *translator) warnOfDirectory(s *store) {
+	if s.path == "" || isFile(s.path) {
+		return
+	}
+	shown := t.relative(s.path)
+	switch empty := hasNoFiles(s.path); {
+	case s.isVolume && empty:
+		t.warn(s.at, useNodePath+t.copyCommands(s.path), copiedOnce, shown)
+	case s.isVolume: // a command for all of its files would replace newer ones
+		t.warn(s.at, "If no service writes to it, add :ro wherever it is mounted: then each deploy brings your edits. "+
+			"Otherwise copy files with isonomia cp. "+useNodePath, copiedOnce, shown)
+	case empty:
+		t.warn(s.at, useNodePath, "%s has no files, and those that you put there arrive only with the next deploy", shown)
+	}
+}
+
+// hasNoFiles reports whether a directory is missing, or has only directories and what keeps them in a repository.
+func hasNoFiles(dir string) bool {
+	placeholders := []string{".gitkeep", ".keep", ".gitignore", ".placeholder", ".DS_Store"}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return os.IsNotExist(err)
+	}
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		if e.IsDir() {
+			return !hasNoFiles(filepath.Join(dir, e.Name()))
+		}
+		return !slices.Contains(placeholders, e.Name())
+	})
+}
+
+// copyCommands returns the part of a hint that copies a directory's files in and out; "" if no service is fit for that.
+func (t *translator) copyCommands(dir string) string {
+	local := dir
+	if absolute(".") == t.project.Dir {
+		local = t.relative(dir)
+	}
+	command := func(from, to string) string {
+		return fmt.Sprintf("\n  isonomia cp --system %s %s %s", modelName(t.project.spec.Name), shellword.Quote(from+"/."), shellword.Quote(to))
+	}
+	for _, s := range t.services {
+		for _, m := range t.mountsOf(s) {
+			writes := m.Type == types.VolumeTypeBind && !m.ReadOnly && filepath.Clean(m.Source) == dir
+			if writes && !s.isJob && !s.isServer() {
+				inside := s.name + ":" + path.Clean(m.Target)
+				return " Or copy them out and in:" + command(inside, local) + command(local, inside) // the first makes a missing directory
+			}
+		}
+	}
+	return ""
+}
