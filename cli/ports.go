@@ -142,6 +142,9 @@ func portWay(r api.Reservation) string {
 // portNote returns the NOTE column of a port: nodes that do not answer, Unix sockets, relays and waiting connections.
 func portNote(r api.Reservation) string {
 	var parts []string
+	if len(r.AlsoOn) > 0 {
+		parts = append(parts, "also on "+strings.Join(r.AlsoOn, ", "))
+	}
 	if len(r.NotAnswering) > 0 {
 		parts = append(parts, "not answered on "+strings.Join(r.NotAnswering, ", "))
 	}

@@ -238,7 +238,20 @@ func instanceNote(in api.Instance, now time.Time) string {
 	if in.NextRun != nil {
 		parts = append(parts, "next run "+in.NextRun.UTC().Format("2006-01-02 15:04 UTC"))
 	}
-	return strings.Join(parts, "; ")
+	return strings.Join(append(parts, relayNotes(in)...), "; ")
+}
+
+// relayNotes says on which other nodes an instance's ports answer.
+func relayNotes(in api.Instance) (notes []string) {
+	numbers := map[string][]string{} // by list of nodes
+	for _, name := range state.SortedKeys(in.AlsoOn) {
+		nodes := strings.Join(in.AlsoOn[name], ", ")
+		numbers[nodes] = append(numbers[nodes], fmt.Sprint(in.Ports[name]))
+	}
+	for _, nodes := range state.SortedKeys(numbers) {
+		notes = append(notes, strings.Join(numbers[nodes], ", ")+" also on "+nodes)
+	}
+	return notes
 }
 
 // portList returns "8001" for a single port, "admin=8001 http=8002" for several.

@@ -106,7 +106,7 @@
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates 29 replication   30 entrances     31 arrivals
-//	32 addresses    33 dns-records  34 losses
+//	32 addresses    33 dns-records  34 losses        35 known-ports
 //
 // # Forwarded proposal, and its reply
 //

@@ -3,6 +3,7 @@ package address
 import (
 	"context"
 	"net"
+	"net/netip"
 	"slices"
 	"syscall"
 	"time"
@@ -15,6 +16,11 @@ const siblingTimeout = 3 * time.Second
 // DialSibling connects to the target with an index, among those that get the connections of the address HOST:PORT. If that gets
 // none now, one of the others stands in, always the same. It does not wait for a target, as the address itself would.
 func (t *Table) DialSibling(ctx context.Context, name string, index int) (net.Conn, error) {
+	return t.DialFor(ctx, name, index, netip.Addr{})
+}
+
+// DialFor is DialSibling for a visitor of another node, whose address a container then sees. An invalid one stands for this node.
+func (t *Table) DialFor(ctx context.Context, name string, index int, visitor netip.Addr) (net.Conn, error) {
 	t.mu.Lock()
 	a := t.addresses[name]
 	t.mu.Unlock()
@@ -28,9 +34,13 @@ func (t *Table) DialSibling(ctx context.Context, name string, index int) (net.Co
 	ctx, cancel := context.WithTimeout(ctx, siblingTimeout)
 	defer cancel()
 	from := a.door.at.Addr() // as the proxy's own connections
+	client := from
+	if visitor.IsValid() {
+		client = visit{from: visitor}.source()
+	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
 		if in := t.container(to.ID); in != nil {
-			return in.Dial(ctx, false, from, in.inside[to.Port])
+			return in.Dial(ctx, false, client, in.inside[to.Port])
 		}
 		dialer := net.Dialer{KeepAlive: -1}
 		if from.IsLoopback() { // the kernel would choose 127.0.0.1, which servers may trust

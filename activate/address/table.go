@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // ErrTaken says that another process listens on the address.
@@ -128,8 +129,13 @@ func (t *Table) lead(a *address, to []route) error {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
 	at := append(t.arrange(a, to[0]), a.door.at)
-	err := errors.New("the instance is a container")
-	if !slices.ContainsFunc(to, func(r route) bool { return r.contained }) {
+	var err error
+	switch {
+	case slices.ContainsFunc(to, func(r route) bool { return r.contained }):
+		err = errors.New("the instance is a container")
+	case !a.admits(visit{at: state.Endpoint{Address: a.door.at.Addr()}}): // the kernel would admit everybody
+		err = errors.New("the port is not published at the node's host")
+	default:
 		err = t.kernel.lead(at, to, t.starts)
 	}
 	if err != nil {

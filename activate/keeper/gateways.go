@@ -51,7 +51,7 @@ func (k *keeper) openEntries() {
 
 func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
 	if e.Address != "" {
-		return k.addresses.DialSibling(context.Background(), e.Address, e.Index)
+		return k.addresses.DialFor(context.Background(), e.Address, e.Index, e.Visitor)
 	}
 	return k.gateways.Enter(context.Background(), e)
 }

@@ -190,6 +190,8 @@ type Spec struct {
 	Instance string `json:"instance,omitempty"`
 	// Closed are the service's ports that are closed at its start. What Client.SetNetwork says about them comes first.
 	Closed []int `json:"closed,omitempty"`
+	// ServicesOnly keeps the machine's own programs from its closed ports.
+	ServicesOnly bool `json:"services_only,omitempty"`
 	// Floating says that Ports are not the declared ones, and so are closed.
 	Floating bool `json:"floating,omitempty"`
 	// OwnNetwork exempts a program with a network namespace of its own from redirects and closed ports.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
@@ -28,4 +29,14 @@ func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err e
 		return first
 	})
 	return c, err
+}
+
+// DialInstance connects to a TCP port of this node, also one that admits only services.
+func DialInstance(ctx context.Context, address string) (net.Conn, error) {
+	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PRIORITY, routing.OwnTag) // an agent that may not closes no ports
+		})
+	}}
+	return dialer.DialContext(ctx, "tcp", address)
 }

@@ -102,7 +102,7 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 	if path := s.Sockets[name]; path != "" {
 		return new(net.Dialer).DialContext(ctx, "unix", types.InstanceSocket(path, s.Ports[name]))
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", address(s, name))
+	return DialInstance(ctx, address(s, name))
 }
 
 // probeAllPorts returns a probe that succeeds when every port accepts connections or has a UDP socket. A UDP socket

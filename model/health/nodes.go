@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -122,13 +123,13 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 
 func (e *examination) checkSharedPorts() {
 	for key, nodes := range e.seen.Unanswered {
-		r := e.s.Reservations.At(key)
+		r, _ := plan.RelayedPort(e.s, key) // one that is gone has no system
 		if _, examined := e.seen.Systems[r.System]; !examined {
 			continue
 		}
 		for node, why := range nodes {
 			e.add(Problem{Code: PortUnanswered, System: r.System, Service: r.Service, Node: node, Hint: "isonomia ports",
-				Message: fmt.Sprintf("%s does not answer shared port %d (%s.%s): %s", node, r.Number, r.Service, r.Name, strings.TrimSpace(why))})
+				Message: fmt.Sprintf("%s does not answer %s port %d (%s.%s): %s", node, r.Scope, r.Number, r.Service, r.Name, strings.TrimSpace(why))})
 		}
 	}
 }

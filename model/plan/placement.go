@@ -214,6 +214,7 @@ func (l *layout) allow(i int) {
 	}
 	l.preferRunning(i)
 	l.holdPrimary(i)
+	l.spareFormerPorts(i)
 }
 
 // numbers returns the indexes of nodes in l.nodes. Services with the same candidates share one list.

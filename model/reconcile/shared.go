@@ -19,11 +19,12 @@ func ServesShared(r state.Instance, port string) bool {
 	return has && r.Spec.Scopes[port] == state.PortShared && Serves(r)
 }
 
-// Upstreams returns the instances, on all nodes, that may get the connections of a shared port.
+// Upstreams returns the instances, on all nodes, that may get the connections of a shared port, or of a plan.FormerPort.
 func Upstreams(s *state.State, port state.Reservation) []state.Instance {
 	var all []state.Instance
 	for _, r := range s.ServiceInstances(port.System, port.Service) {
-		if ServesShared(r, port.Name) && r.Spec.Ports[port.Name] == port.Number {
+		serves := ServesShared(r, port.Name) || port.Scope == state.PortFixed && Serves(r)
+		if serves && r.Spec.Ports[port.Name] == port.Number {
 			all = append(all, r)
 		}
 	}
@@ -36,7 +37,7 @@ func Expected(s *state.State, port state.Reservation) bool {
 	return slices.ContainsFunc(s.ServiceInstances(port.System, port.Service), func(r state.Instance) bool { return keepsAddress(s, r) })
 }
 
-// Relays reports whether a node passes the connections of a shared port to other nodes. It also does while a Floating
+// Relays reports whether a node passes the connections of a shared or former port to other nodes. It also does while a Floating
 // instance leaves it, or is being prepared on it: the relay is then the last target of the address.
 func Relays(s *state.State, node string, port state.Reservation) bool {
 	leaves, arrives := false, false

@@ -127,6 +127,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	b := p.Begin
 	sys := t.s.Systems.At(b.System)
 	sys.Name, sys.Generation, sys.Moves = b.System, b.Base+1, b.Moves
+	sys.GuardsServers = sys.GuardsServers || addsFirstImageServer(t.s, p)
 	intent := intentOf(t.s, p, &sys)
 	t.s.Systems = t.s.Systems.Set(sys.Name, sys)
 	recoverSystem(t.s, p)
@@ -134,6 +135,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest}
 	g.Opened = opensAtOnce(t.s, g)
 	g.Ingress = publish(t.s, p)
+	fixedBefore := fixedNumbersOf(t.s, b.System)
 	for _, part := range p.Parts {
 		releaseNumbers(t.s, part)
 	}
@@ -163,6 +165,9 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	for _, key := range g.Gone {
 		t.retire(key, b.Base)
+	}
+	if b.Intent == 0 {
+		passKnownPorts(t.s, b.System, fixedBefore)
 	}
 	for _, part := range p.Parts {
 		setPolicies(t.s, b.System, part.Policies)
@@ -313,6 +318,7 @@ func (t *tx) finish(c Finish) Result {
 			return refuse(ErrGate, "%s", why)
 		}
 		if sys.Settled != in.Number {
+			settleKnownPorts(t.s, c.System)
 			in.Parent = sys.Settled
 			if in.Kind == KindRollback || in.Kind == KindAuto {
 				target, _ := t.s.Intent(c.System, in.Target)

@@ -61,6 +61,26 @@ func (r InstanceSpec) Networks() []string {
 // HasNetworks reports whether only the containers on the instance's networks reach it by name.
 func (r InstanceSpec) HasNetworks() bool { return r.Spec.Launch.Container.Enabled || r.IsImageServer() }
 
+// ServicesOnly reports whether the instance's closed ports also keep out the programs of its own machine. An image with replicas
+// runs in its node's network, but may trust every client as it does in a container. A fixed number asks for those programs.
+func (s *State) ServicesOnly(r InstanceSpec) bool {
+	return r.IsImageServer() && s.Systems.At(r.System).GuardsServers && !slices.ContainsFunc(SortedKeys(r.Spec.Ports), r.publishes)
+}
+
+// addsFirstImageServer is false for the servers that an earlier release deployed, on which a node's programs may rely.
+func addsFirstImageServer(s *State, p Pending) bool {
+	adds := func(part Part) bool { return slices.ContainsFunc(part.Added, InstanceSpec.IsImageServer) }
+	if s.Version < ApplicationVersion || p.Begin.Intent != 0 || !slices.ContainsFunc(p.Parts, adds) {
+		return false
+	}
+	for r := range s.SystemRefs(p.Begin.System) {
+		if r.IsImageServer() {
+			return false
+		}
+	}
+	return true
+}
+
 // SharedNetworks returns Network.Shared.
 func (r InstanceSpec) SharedNetworks() []string { return cmp.Or(r.Network, &Network{}).Shared }
 

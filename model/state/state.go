@@ -58,6 +58,7 @@ type State struct {
 	Addresses    Table[Address]     // by IP address, since Version 12
 	DNSRecords   Table[DNSRecords]  // by host, since Version 12
 	Losses       Table[Loss]        // by Loss.Key, since Version 17
+	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
@@ -198,6 +199,8 @@ type System struct {
 	Moves int `cbor:"5,keyasint,omitempty"`
 	// Published is nil for a system without an ingress. Since Version 9.
 	Published *Published `cbor:"6,keyasint,omitempty" json:",omitempty"`
+	// GuardsServers says that it got its first image with replicas under Version 18 or later: see State.ServicesOnly.
+	GuardsServers bool `cbor:"76,keyasint,omitempty" json:",omitempty"`
 }
 
 // Outcome of an intent or a generation.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -132,20 +133,19 @@ func (a *addresses) arrangeOf(ctx context.Context, s *state.State, r state.Insta
 	}
 }
 
-// goneElsewhere reports whether a number is that of a shared port whose service is expected to have instances, and none on the node that may bind it.
+// goneElsewhere reports whether a number is that of a shared or former port whose service is expected to have instances, and none on the node that may bind it.
 func goneElsewhere(s *state.State, node string, port int) bool {
-	for _, r := range s.NumberHolders("ports", port, node) {
-		if r.Scope != state.PortShared {
-			continue
-		}
-		for _, inst := range s.ServiceInstances(r.System, r.Service) {
-			if inst.Node == node && !inst.Spec.Floating {
-				return false
-			}
-		}
-		return reconcile.Expected(s, r)
+	isGone := func(r state.Reservation) bool {
+		mayBind := func(inst state.Instance) bool { return inst.Node == node && !inst.Spec.Floating }
+		return !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), mayBind) && reconcile.Expected(s, r)
 	}
-	return false
+	for _, r := range s.NumberHolders("ports", port, node) {
+		if r.Scope == state.PortShared {
+			return isGone(r)
+		}
+	}
+	former, ok := plan.FormerPortAt(s, node, port)
+	return ok && isGone(former.Reservation)
 }
 
 // LeadShared is RouteShared on this node's host.
@@ -157,20 +157,27 @@ func (a *Agent) LeadShared(ctx context.Context, number, to int) (held bool) {
 // removes that target.
 func (a *Agent) RouteShared(ctx context.Context, host string, number, to int) (held bool) {
 	defer a.wake()
-	return a.addresses.route(ctx, host, number, to, false) == nil && to != 0
+	return a.addresses.route(ctx, number, relayed{host: host, port: to}) == nil && to != 0
 }
 
 // RouteSharedToProxy is RouteShared for a port that the keeper holds for the proxy.
 func (a *Agent) RouteSharedToProxy(ctx context.Context, host string, number, to int) (held bool) {
 	defer a.wake()
-	return a.addresses.route(ctx, host, number, to, true) == nil && to != 0
+	return a.addresses.route(ctx, number, relayed{host: host, port: to, proxy: true}) == nil && to != 0
 }
 
-// relayed is where the clients of a shared port go if no instance on this node takes them.
+// RouteFormer is RouteSharedToProxy for a former port.
+func (a *Agent) RouteFormer(ctx context.Context, host string, port plan.FormerPort, to int) (held bool) {
+	defer a.wake()
+	return a.addresses.route(ctx, port.Number, relayed{host: host, port: to, proxy: true, publish: port.Publish}) == nil
+}
+
+// relayed is where the clients of a shared or former port go if no instance on this node takes them.
 type relayed struct {
-	host  string
-	port  int
-	proxy bool // the socket is the keeper's, not the agent's
+	host    string
+	port    int
+	proxy   bool // the socket is the keeper's, not the agent's
+	publish state.Publication
 }
 
 func (a *addresses) relayTarget(r relayed) keeper.Target {
@@ -178,10 +185,10 @@ func (a *addresses) relayTarget(r relayed) keeper.Target {
 	if r.proxy {
 		pid = a.keeper.PID()
 	}
-	return keeper.Target{ID: keeper.ProcessTarget(pid), Port: r.port}
+	return keeper.Target{ID: keeper.ProcessTarget(pid), Port: r.port, Publish: r.publish}
 }
 
-func (a *addresses) route(ctx context.Context, host string, number, to int, proxy bool) error {
+func (a *addresses) route(ctx context.Context, number int, relay relayed) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.relay, number)
@@ -189,27 +196,26 @@ func (a *addresses) route(ctx context.Context, host string, number, to int, prox
 		return err
 	}
 	have, ok := a.set[number]
-	if to == 0 && have.Host != host {
+	if relay.port == 0 && have.Host != relay.host {
 		return nil
 	}
-	if ok && have.Host != host {
+	if ok && have.Host != relay.host {
 		if err := a.keeper.DropAddress(ctx, have.Host, number); err != nil {
 			return err
 		}
 		delete(a.set, number)
 	}
-	relay := relayed{host, to, proxy}
-	w := keeper.Address{Host: host, Port: number, Targets: slices.Clone(a.set[number].Targets)}
+	w := keeper.Address{Host: relay.host, Port: number, Targets: slices.Clone(a.set[number].Targets)}
 	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool {
 		return t.ID == keeper.ProcessTarget(os.Getpid()) || t.ID == keeper.ProcessTarget(a.keeper.PID())
 	})
-	if to != 0 {
+	if relay.port != 0 {
 		w.Targets = append(w.Targets, a.relayTarget(relay))
 	}
 	if err := a.keeper.SetAddress(ctx, w); err != nil {
 		return err
 	}
-	if a.set[number] = w; to != 0 {
+	if a.set[number] = w; relay.port != 0 {
 		a.relay[number] = relay
 	}
 	return nil

@@ -72,7 +72,10 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 	if err == nil && !i.member(r.InstanceSpec).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}
-	return i.of(s, r.InstanceSpec, 0), err
+	in := i.of(s, r.InstanceSpec, 0)
+	r.Spec.Ports = nil // a standby has a port of its own, and runs on when those of the model change
+	in.Spec.ServicesOnly = s.ServicesOnly(r.InstanceSpec)
+	return in, err
 }
 
 var strayWorths = map[replication.Worth]state.StrayWorth{replication.Unacknowledged: state.WorthSpare, replication.LostCommits: state.WorthLostCommits}

@@ -99,6 +99,8 @@ type Instance struct {
 	Sockets map[string]string `json:"sockets,omitempty"`
 	// ClosedPorts has the virtual port for each of Ports with expose = "cluster". Outsiders cannot reach these at Address.
 	ClosedPorts map[string]int `json:"closed_ports,omitempty"`
+	// AlsoOn has, for each of Ports that is published, the nodes that relay it because the service ran there.
+	AlsoOn map[string][]string `json:"also_on,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
 	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
@@ -201,7 +203,9 @@ type Reservation struct {
 	Node     string `json:"node,omitempty"` // name, for private
 	// Last is the number that was given out last in its range.
 	Last int `json:"last,omitempty"`
-	// NotAnswering names the nodes that cannot answer a shared port, because another program there has the number.
+	// AlsoOn names the nodes that relay a published port, because its service ran there.
+	AlsoOn []string `json:"also_on,omitempty"`
+	// NotAnswering names the nodes that cannot answer a shared or relayed port, because another program there has the number.
 	NotAnswering []string `json:"not_answering,omitempty"`
 	// Ways says how connections get to the service, where the number is an address. A service that binds it itself has none.
 	Ways []PortWay `json:"ways,omitempty"`

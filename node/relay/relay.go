@@ -3,11 +3,14 @@
 //
 // A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every other node
 // the keeper's address leads to the proxy, or, if there is none, to a listener of the agent. State alone determines which nodes listen.
+//
+// A published port is relayed in the same way on the nodes that its service has left (plan.FormerPort), but only by the proxy.
 package relay
 
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -22,6 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -66,6 +70,8 @@ type Config struct {
 	Alive     func(node string) bool     // whether gossip hears of a node
 	// RouteToProxy is like Route, for a port that the keeper holds for the proxy.
 	RouteToProxy func(ctx context.Context, host string, number, to int) (held bool)
+	// RouteFormer is like RouteToProxy, for a former port.
+	RouteFormer func(ctx context.Context, host string, port plan.FormerPort, to int) (held bool)
 }
 
 // Relay serves this node's side of all shared ports.
@@ -86,9 +92,10 @@ type Relay struct {
 	conns    sync.WaitGroup
 }
 
-// port is one shared port that this node answers for another.
+// port is one shared or former port that this node answers for another.
 type port struct {
 	r       state.Reservation
+	publish state.Publication // of a former port
 	host    string
 	socket  netip.AddrPort // the proxy's for this port, if it has one
 	behind  bool           // the keeper's address leads to l, or to socket if l is nil
@@ -196,19 +203,26 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	shared := r.shared.Get(s.Reservations, sharedPorts)
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
 	r.buildTable(s, len(shared) > 0)
+	published := map[string]state.Publication{}
+	for _, p := range plan.FormerPorts(s, r.cfg.Node) {
+		if r.cfg.RouteFormer != nil && sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {
+			wanted[p.Key()] = p.Reservation
+			published[p.Key()] = p.Publish
+		}
+	}
 	for key, have := range r.ports {
 		want, ok := wanted[key]
-		if socket := sockets[targetOf(want)]; !ok || want != have.r || host != have.host {
+		if socket := sockets[targetOf(want)]; !ok || want != have.r || host != have.host || published[key] != have.publish {
 			r.drop(key)
 		} else if socket != have.socket {
 			r.drop(key)
-			r.ports[key] = &port{r: want, host: host, socket: socket, problem: have.problem} // which has been reported
+			r.ports[key] = &port{r: want, publish: published[key], host: host, socket: socket, problem: have.problem} // which has been reported
 		}
 	}
 	for key, want := range wanted {
 		have := r.ports[key]
 		if have == nil {
-			have = &port{r: want, host: host, socket: sockets[targetOf(want)]}
+			have = &port{r: want, publish: published[key], host: host, socket: sockets[targetOf(want)]}
 			r.ports[key] = have
 		}
 		if !have.answered() && !time.Now().Before(have.retry) {
@@ -247,6 +261,13 @@ func (r *Relay) open(ctx context.Context, p *port) {
 // listen listens behind the keeper's address, which holds the clients while neither the relay nor an instance takes them.
 // If the keeper cannot have the port, listen tries to bind it. It returns nil if the proxy listens instead.
 func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
+	if p.r.Scope == state.PortFixed { // only the keeper can limit a former port to where it is published
+		p.behind = r.cfg.RouteFormer(ctx, p.host, plan.FormerPort{Reservation: p.r, Publish: p.publish}, int(p.socket.Port()))
+		if !p.behind {
+			return nil, errors.New("the keeper cannot open it")
+		}
+		return nil, nil
+	}
 	if p.behind = p.socket.IsValid() && r.cfg.RouteToProxy(ctx, p.host, p.r.Number, int(p.socket.Port())); p.behind {
 		return nil, nil
 	}
@@ -272,7 +293,7 @@ func describeBind(ctx context.Context, p *port, err error) string {
 }
 
 func (r *Relay) emit(of state.Reservation, message string) {
-	r.cfg.Emit(api.Event{Kind: "shared-port", System: of.System, Service: of.Service, Message: fmt.Sprintf("shared port %d (%s) is %s", of.Number, of.Name, message)})
+	r.cfg.Emit(api.Event{Kind: "shared-port", System: of.System, Service: of.Service, Message: fmt.Sprintf("%s port %d (%s) is %s", of.Scope, of.Number, of.Name, message)})
 }
 
 // drop stops listening. When it returns the number is free, or the keeper's. Open connections go on.

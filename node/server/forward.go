@@ -104,7 +104,7 @@ func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardPor
 		return process.DialContainer(ctx, n.cfg.Agent.Observed()[inst.Key].PID, uint16(p.Number))
 	}
 	for _, host := range p.hosts {
-		if conn, err = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(p.onNode))); err == nil {
+		if conn, err = process.DialInstance(ctx, net.JoinHostPort(host, strconv.Itoa(p.onNode))); err == nil {
 			break
 		}
 	}

@@ -91,6 +91,10 @@ func (n *Server) getPorts(r *http.Request) (any, error) {
 		a.Ways, a.Last = view.Ways(s, r, ways), s.Counters.At(r.Counter())
 		a.Reach = view.Reach(s, r)
 		a.NotAnswering = slices.Sorted(maps.Keys(unanswered[key]))
+		for _, former := range view.LeftBehind(s, r) {
+			a.AlsoOn = append(a.AlsoOn, s.NodeName(former.Node))
+			a.NotAnswering = slices.AppendSeq(a.NotAnswering, maps.Keys(unanswered[former.Key()]))
+		}
 		out = append(out, a)
 	}
 	return slices.DeleteFunc(out, func(a api.Reservation) bool { return !access.MaySee(r.Context(), s, a.System) }), nil

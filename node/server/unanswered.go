@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/relay"
@@ -17,7 +18,7 @@ const unansweredPatience = 500 * time.Millisecond
 
 // notAnswering asks all live nodes which shared ports they cannot answer, and returns the reasons by reservation key
 // and node name. Each node first opens the ports wanted at that log index; with 0 it replies at once. A node that
-// does not reply in time is left out. No node is asked if the system has no shared port; the system "" stands for all.
+// does not reply in time is left out. No node is asked if the system has no shared or former port; the system "" stands for all.
 func (n *Server) notAnswering(ctx context.Context, s *state.State, system string, index uint64) map[string]map[string]string {
 	reasons, _ := n.askUnanswered(ctx, s, system, index, unansweredPatience)
 	return reasons
@@ -26,7 +27,8 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 // askUnanswered also returns the nodes that did not reply.
 func (n *Server) askUnanswered(ctx context.Context, s *state.State, system string, index uint64, patience time.Duration) (map[string]map[string]string, map[string]bool) {
 	out, unheard := map[string]map[string]string{}, map[string]bool{}
-	if !relay.AnySharedPort(s, system) {
+	inSystem := func(p plan.FormerPort) bool { return system == "" || p.System == system }
+	if !relay.AnySharedPort(s, system) && !slices.ContainsFunc(plan.FormerPorts(s, ""), inSystem) {
 		return out, unheard
 	}
 	var up []string
@@ -61,12 +63,12 @@ func (n *Server) handleUnanswered(ctx context.Context, index uint64) (map[string
 func describeUnanswered(s *state.State, system string, unanswered map[string]map[string]string) []string {
 	var lines []string
 	for key, nodes := range unanswered {
-		r, ok := s.Reservations.Get(key)
+		r, ok := plan.RelayedPort(s, key)
 		if !ok || r.System != system {
 			continue
 		}
 		for node, why := range nodes {
-			lines = append(lines, fmt.Sprintf("%s does not answer shared port %d (%s.%s): %s", node, r.Number, r.Service, r.Name, strings.TrimSpace(why)))
+			lines = append(lines, fmt.Sprintf("%s does not answer %s port %d (%s.%s): %s", node, r.Scope, r.Number, r.Service, r.Name, strings.TrimSpace(why)))
 		}
 	}
 	slices.Sort(lines)

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -56,4 +57,35 @@ func closedPorts(r state.InstanceSpec) map[string]int {
 		}
 	}
 	return ports
+}
+
+// LeftBehind returns the former ports that lead to a port, on the nodes that are up, in the order of their names.
+func LeftBehind(s *state.State, port state.Reservation) (all []plan.FormerPort) {
+	if port.Scope != state.PortFixed {
+		return nil
+	}
+	for _, known := range s.KnownPorts.Prefix(state.NumberKey("ports", port.Number, "")) {
+		former, ok := plan.FormerPortAt(s, known.Node, known.Number)
+		isOwn := ok && former.System == port.System && former.Service == port.Service
+		if isOwn && !s.Nodes.At(known.Node).Down && !s.Reservations.Has(former.Key()) {
+			all = append(all, former)
+		}
+	}
+	slices.SortFunc(all, func(a, b plan.FormerPort) int { return cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)) })
+	return all
+}
+
+func alsoOn(s *state.State, r state.Instance) (nodes map[string][]string) {
+	if r.Obsolete || r.Halted != "" {
+		return nil
+	}
+	for name, number := range r.Spec.Ports {
+		for _, former := range LeftBehind(s, state.Reservation{System: r.System, Service: r.Service, Scope: r.Spec.Scopes[name], Number: number}) {
+			if nodes == nil {
+				nodes = map[string][]string{}
+			}
+			nodes[name] = append(nodes[name], s.NodeName(former.Node))
+		}
+	}
+	return nodes
 }

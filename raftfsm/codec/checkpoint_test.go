@@ -39,6 +39,7 @@ func drawState(t *rapid.T) *state.State {
 	fill(t, &s.Addresses, nil)
 	fill(t, &s.DNSRecords, nil)
 	fill(t, &s.Losses, nil)
+	fill(t, &s.KnownPorts, nil)
 	fill(t, &s.Silences, nil)
 	fill(t, &s.Alerts, nil)
 	fill(t, &s.Keys, nil)

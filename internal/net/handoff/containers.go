@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -28,6 +29,8 @@ type Entry struct {
 	// Address is HOST:PORT, and Index that of the instance. They replace the other fields. Earlier releases answer with an error.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
+	// Visitor is the client that a container at Address is to see. Optional.
+	Visitor netip.Addr `json:"visitor,omitzero"`
 }
 
 // Enter asks the keeper whose socket is in dir. The error is ECONNREFUSED only if a container runs, and does not listen.

@@ -16,6 +16,10 @@ const NodeTagBit = 1 << 29
 // shows the instance that node's host as its client.
 func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(id))%NodeTagBit }
 
+// OwnTag is the SO_PRIORITY of the agent's and the proxy's other connections to instances. Like a NodeTag it opens the ports that
+// admit only services, and a program needs privileges to set it.
+const OwnTag = NodeTagBit
+
 // addHosts fills Table.Hosts. It leaves out loopback addresses, which servers may trust.
 func (b *builder) addHosts() {
 	if len(b.table.Routes) == 0 {

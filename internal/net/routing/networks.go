@@ -67,6 +67,16 @@ func (b *builder) apart(instances []*state.Instance, port string) (names []strin
 	return names
 }
 
+// apartFromServer is apart for the real addresses of an image with replicas, which has one port. It is nil for other services.
+func (b *builder) apartFromServer(instances []*state.Instance) []string {
+	for _, r := range instances {
+		if ports := state.SortedKeys(r.Spec.Ports); r.IsImageServer() && len(ports) > 0 {
+			return b.apart([]*state.Instance{r}, ports[0])
+		}
+	}
+	return nil
+}
+
 // nameAbroad gives systems the short names of their neighbours, except those that would have two meanings there.
 func (b *builder) nameAbroad() {
 	if !slices.ContainsFunc(b.table.Names, func(n Name) bool { return len(b.neighbours(n.System, n.Service)) > 0 }) {

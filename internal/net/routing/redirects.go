@@ -99,7 +99,7 @@ func (b *builder) addresses(host string) []netip.Addr {
 	return b.local.Hosts[host]
 }
 
-// closePorts lists the closed addresses of this node: those of its instances, and the shared ports of all.
+// closePorts lists the closed addresses of this node: those of its instances, the shared ports of all, and its former ports.
 func (b *builder) closePorts() {
 	type address struct {
 		host string
@@ -112,14 +112,14 @@ func (b *builder) closePorts() {
 			if r.Node != b.local.Node {
 				at.host = b.s.ListenHost(b.local.Node)
 			}
-			if r.Spec.Sockets[name] == "" && (r.Node == b.local.Node || r.Spec.Scopes[name] == state.PortShared) {
+			if r.Spec.Sockets[name] == "" && (r.Node == b.local.Node || b.answersHere(r, name)) {
 				holders[at] = append(holders[at], r)
 			}
 		}
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(holders), func(x, y address) int { return cmp.Or(x.port-y.port, cmp.Compare(x.host, y.host)) }) {
 		if systems := b.admitted(holders[at], func(r *state.Instance) string { return state.PortName(*r, at.port) }); systems != nil {
-			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems})
+			b.table.Closed = append(b.table.Closed, ClosedPort{Host: at.host, Port: at.port, Systems: systems, Apart: b.apartFromServer(holders[at])})
 		}
 	}
 }

@@ -91,7 +91,7 @@ func (b *builder) addReadPort(name Name, write Route, instances []*state.Instanc
 	})
 	b.table.Routes = append(b.table.Routes, read)
 	for _, r := range instances {
-		b.claim(Redirect{Route: read.ID, Systems: read.Systems}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), isVirtualPort)
+		b.claim(Redirect{Route: read.ID, Systems: read.Systems, Apart: b.apart(instances, write.Port)}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), isVirtualPort)
 	}
 }
 
@@ -108,7 +108,8 @@ func (b *builder) closeStandbys() {
 			systems = b.table.Routes[i].Systems
 		}
 		if systems != nil {
-			b.table.Closed = append(b.table.Closed, ClosedPort{Host: b.s.ListenHost(b.local.Node), Port: replica.Port, Systems: systems})
+			apart := b.apartFromServer(b.servers(component, all.Primary))
+			b.table.Closed = append(b.table.Closed, ClosedPort{Host: b.s.ListenHost(b.local.Node), Port: replica.Port, Systems: systems, Apart: apart})
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestWritesAndReadsThroughAFailover(t *testing.T) {
 	}
 	c.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Port: 7002}, state.ReportReplica{Component: modeltest.Server, Node: "id-n3", Port: 7003})
 	check("without sync", "n1[], n1[]")
-	if got := fmt.Sprint(table.Closed); got != "[{10.0.0.3 7003 [default]}]" {
+	if got := fmt.Sprint(table.Closed); got != "[{10.0.0.3 7003 [default] []}]" {
 		t.Errorf("closed ports: %s", got)
 	}
 	c.Sync("n2")

@@ -63,9 +63,11 @@ type Route struct {
 	Vacant bool `json:"vacant,omitempty"`
 	// Fenced has the ids of nodes from which the service was taken over. Open connections to them must be reset.
 	Fenced []string `json:"fenced,omitempty"`
-	// Shared is the number of a shared port that this node passes on to others; 0 = it does not.
-	Shared  int     `json:"shared,omitempty"`
-	Systems Systems `json:"systems,omitempty"`
+	// Shared is the number of a shared or former port that this node passes on to others; 0 = it does not.
+	Shared int `json:"shared,omitempty"`
+	// ShowsVisitors says that the instances are to see the addresses of that port's clients.
+	ShowsVisitors bool    `json:"shows_visitors,omitempty"`
+	Systems       Systems `json:"systems,omitempty"`
 	// A route with AnyPort has a Slot, and the keys of the best Instances on this node.
 	Slot      Slot     `json:"slot,omitempty"`
 	Instances []string `json:"instances,omitempty"`
@@ -117,9 +119,10 @@ type Redirect struct {
 
 // ClosedPort is an address of this node that no other machine may reach, and of its own services only those of Systems.
 type ClosedPort struct {
-	Host    string  `json:"host"`
-	Port    int     `json:"port"`
-	Systems Systems `json:"systems"`
+	Host    string   `json:"host"`
+	Port    int      `json:"port"`
+	Systems Systems  `json:"systems"`
+	Apart   []string `json:"apart,omitempty"` // as in Redirect
 }
 
 // Name is a virtual address and what it is called.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -65,13 +66,31 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 			Distance: b.distance(best.Node), LastResort: fitness > obsolete || replaced && leave(here), Version: version(here),
 		})
 		b.addSiblings(&route, here)
-		if port.Number = best.Spec.Ports[target.Port]; target.Node == "" && route.Shared == 0 &&
-			best.Spec.Scopes[target.Port] == state.PortShared && reconcile.Relays(b.s, b.local.Node, port) {
-			route.Shared = port.Number
+		if target.Node == "" && route.Shared == 0 {
+			b.addRelay(&route, best)
 		}
 	}
 	slices.SortStableFunc(route.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.rank(x), b.rank(y)) })
 	return route
+}
+
+// addRelay notes whether this node passes the route's port on to an instance.
+func (b *builder) addRelay(route *Route, to *state.Instance) {
+	port := state.Reservation{System: to.System, Service: to.Service, Name: route.Port, Scope: to.Spec.Scopes[route.Port], Number: to.Spec.Ports[route.Port]}
+	if b.answersHere(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
+		route.Shared = port.Number
+		// Such connections pass by the instance's address, which would take a service on demand for idle.
+		route.ShowsVisitors = port.Scope == state.PortFixed && isContainer(to) && to.OnDemand == nil
+	}
+}
+
+// answersHere reports whether a port of an instance has its number on this node, wherever the instance runs.
+func (b *builder) answersHere(r *state.Instance, port string) bool {
+	if scope := r.Spec.Scopes[port]; scope != state.PortFixed {
+		return scope == state.PortShared
+	}
+	former, ok := plan.FormerPortAt(b.s, b.local.Node, r.Spec.Ports[port])
+	return ok && former.System == r.System && former.Service == r.Service
 }
 
 // addSiblings goes by State alone, so that all nodes send a visitor to the same instance.

@@ -39,7 +39,9 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	case way.Front:
 		c, err = dialFront(ctx, way, g.set.hasListened(asked))
 	default:
-		if c, err = stamped(way).DialContext(ctx, "tcp4", way.To.String()); err == nil { // network devices act on priorities
+		c, err = stamped(way).DialContext(ctx, "tcp4", way.To.String())
+		// Network devices act on priorities. On this machine the stamp stays: a listener with a full queue filters later packets too.
+		if err == nil && way.To.Addr().String() != g.Host {
 			_ = control(c.(syscall.Conn), func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, 0) })
 		}
 	}

@@ -44,7 +44,7 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 			}
 		}
 	}
-	return w, !slices.Contains(h.internal, caller)
+	return w, !slices.Contains(h.internal, caller) && !slices.Contains(h.containers[asked].Apart, caller)
 }
 
 // apply is what rewrite does in the kernel.
@@ -61,9 +61,21 @@ func (v value) apply(system string, asked netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(v.Addr), binary.BigEndian.Uint16(v.Port[:]))
 }
 
-// forContainers returns the redirects that say more than their rules.
+// forContainers returns the redirects and closed ports that say more than their rules.
 func (t Table) forContainers() map[netip.AddrPort]routing.Redirect {
 	all := map[netip.AddrPort]routing.Redirect{}
+	for _, c := range t.Closed {
+		if len(c.Apart) == 0 {
+			continue
+		}
+		hosts := t.Hosts[t.Node] // for a host that is a name
+		if host, err := netip.ParseAddr(c.Host); err == nil {
+			hosts = []netip.Addr{host}
+		}
+		for _, host := range hosts {
+			all[netip.AddrPortFrom(host, uint16(c.Port))] = routing.Redirect{Apart: c.Apart}
+		}
+	}
 	for _, r := range t.Redirects {
 		if len(r.Instances)+len(r.Apart) > 0 {
 			all[r.From] = r

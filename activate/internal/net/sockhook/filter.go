@@ -5,6 +5,8 @@ import (
 
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // The programs of this file run for each packet of the sockets of the keeper and its services.
@@ -44,7 +46,7 @@ func filter(p *program) {
 	p.add(asm.LoadMem(senderStamp, ctx, packetPriority, asm.Word))
 	p.onAction(portRule, asm.JEq, localOnly, pass)
 	p.onAction(portRule, asm.JEq, byFront, "front")
-	p.add(asm.JLT.Imm(senderStamp, stampBit, "admitted"), // one of the machine's own programs
+	p.add(asm.JLT.Imm(senderStamp, stampBit, "own machine"),
 		asm.LoadMem(asm.R1, portRule, valueStamp, asm.Word), asm.JEq.Reg(asm.R1, senderStamp, "admitted"),
 		asm.StoreMem(frame, atKey+keyStamp, senderStamp, asm.Word))
 	p.findRule(kindPort)
@@ -54,6 +56,9 @@ func filter(p *program) {
 	p.findFlow(reject)
 	p.add(asm.JEq.Imm(asm.R0, 0, reject), asm.LoadMem(asm.R9, asm.R0, 0, asm.DWord),
 		asm.FnKtimeGetNs.Call(), asm.JLT.Reg(asm.R0, asm.R9, pass), asm.Ja.Label(reject))
+
+	p.label("own machine")
+	p.guardStart("admitted")
 
 	p.label("admitted")
 	p.findFlow(pass)
@@ -129,6 +134,16 @@ func (p *program) findFlow(notUDP string) {
 	p.jump(receiver, sockProtocol, asm.Word, asm.JNE, unix.IPPROTO_UDP, notUDP)
 	p.completeFlow()
 	p.onMap(asm.FnMapLookupElem, p.replies, atFlow)
+}
+
+// guardStart rejects a connection from one of the machine's own programs to a start with ServicesOnly.
+func (p *program) guardStart(admitted string) {
+	p.add(asm.JGE.Imm(senderStamp, routing.NodeTagBit, admitted))
+	p.jump(receiver, sockProtocol, asm.Word, asm.JEq, unix.IPPROTO_UDP, admitted) // a local name server must be able to answer
+	p.ask(asm.FnSkbCgroupId)
+	p.findStart()
+	p.add(asm.JEq.Imm(asm.R0, 0, admitted))
+	p.jump(asm.R0, valuePort, asm.Half, asm.JNE, 0, reject)
 }
 
 // guardFront admits a local packet if its route is public or admits the sender's system.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -92,6 +93,30 @@ func TestRedirects(t *testing.T) {
 	}
 	l.must(l.Set(Table{}))
 	l.as("other").reaches(far, true, remotePort)
+}
+
+func TestServicesOnly(t *testing.T) {
+	l := shopLab(t)
+	l.start("db", Start{System: "shop", CloseAll: true, ServicesOnly: true})
+	agent := net.Dialer{Timeout: patience, Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PRIORITY, routing.OwnTag) })
+	}}
+	var db server
+	const notInTable = "10.9.0.1:8005"
+	for _, at := range []string{localPort, notInTable} {
+		db = l.as("db").serve(at)
+		l.as("shop").reaches(db, true, at)
+		l.as("other").reaches(db, false, at)
+		if _, err := l.as(machine).dial("tcp", at, silence); err == nil {
+			t.Errorf("a program of the machine connects to %s", at)
+		}
+		c, err := agent.Dial("tcp", at)
+		l.must(err)
+		l.accepted(db, c, at)
+		c.Close()
+	}
+	l.must(l.Set(Table{Open: []uint16{8005}}))
+	l.as(machine).reaches(db, true, notInTable)
 }
 
 func TestNameServer(t *testing.T) {

@@ -60,6 +60,8 @@ type Start struct {
 	CloseAll bool
 	Open     []int
 	Exempt   bool // the hooks leave its sockets alone
+	// ServicesOnly closes its closed TCP ports to the machine's own programs too, except those that set a routing.NodeTag.
+	ServicesOnly bool
 }
 
 // kind says which question a rule answers.
@@ -212,6 +214,9 @@ func (t Table) hasIPv6() bool {
 	return slices.ContainsFunc(t.Redirects, func(r routing.Redirect) bool { return r.From.Addr().Unmap().Is6() })
 }
 
+// servicesOnly is the Port in the rule of such a start. That of other starts is 0.
+var servicesOnly = portBytes(1)
+
 func (st Start) closes() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
 
 func (st Start) rules(group uint64, s stamps) rules {
@@ -223,6 +228,9 @@ func (st Start) rules(group uint64, s stamps) rules {
 	own := value{Action: allow, Stamp: s.of(st.System), Addr: routing.ResolverAddress(st.System).As4()}
 	if st.CloseAll {
 		own.Action = deny
+	}
+	if st.ServicesOnly {
+		own.Port = servicesOnly
 	}
 	all := rules{self: own}
 	for _, port := range st.Open {

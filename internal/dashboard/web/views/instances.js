@@ -8,12 +8,14 @@ import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
 
 /** @param {Api["Instance"]} instance */
-function addresses({ service, address, ports, sockets, closed_ports }) {
+function addresses({ service, address, ports, sockets, closed_ports, also_on }) {
   const host = address.includes(":") ? `[${address}]` : address;
   return Object.entries(ports ?? {}).map(([name, port]) => {
     const closed = closed_ports?.[name];
     const at = closed ? `${service}:${closed}` : (sockets?.[name] ?? `${host}:${port}`);
-    return html`<div class="row address">${muted(closed ? `${name}, cluster only` : name)}${copyable(at)}</div>`;
+    const relays = also_on?.[name];
+    const about = [name, closed && "cluster only", relays && `also on ${relays.join(", ")}`].filter(Boolean).join(", ");
+    return html`<div class="row address">${muted(about)}${copyable(at)}</div>`;
   });
 }
 

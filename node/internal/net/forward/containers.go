@@ -11,11 +11,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// destination is what an address of a front stands for: a route, or a slot and a port.
+// destination is what an address of a front stands for: a route, or a slot and a port. Behind a former port, it is a target.
 type destination struct {
 	id     routing.RouteID
 	slot   routing.Slot
 	number uint16
+	target routing.Target
 }
 
 // front reads the addresses of one of the proxy's sockets.
@@ -33,14 +34,12 @@ func slotFront(index int) front {
 	}
 }
 
-func (d destination) address() netip.Addr {
-	if d.slot != 0 {
-		return d.slot.Address(d.number)
-	}
-	return d.id.Front()
-}
+func (d destination) isShared() bool { return d.target != routing.Target{} }
 
 func (d destination) route(t *table) *route {
+	if d.isShared() {
+		return t.byTarget[d.target]
+	}
 	if d.slot != 0 {
 		return t.bySlot[d.slot]
 	}

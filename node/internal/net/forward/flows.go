@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/net/ipv4"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 const (
@@ -23,6 +25,7 @@ const (
 
 type flowKey struct {
 	client netip.AddrPort
+	to     netip.Addr // where it has sent; invalid for IPv6
 	route  destination
 }
 
@@ -53,6 +56,11 @@ func (f *Forwarder) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
 	f.serveDatagrams(ctx, socket, mainFront)
 }
 
+// ServeSharedDatagrams is to ServeShared what ServeDatagrams is to ServeFront.
+func (f *Forwarder) ServeSharedDatagrams(ctx context.Context, socket *net.UDPConn, target routing.Target) {
+	f.serveDatagrams(ctx, socket, func(netip.Addr) (destination, bool) { return destination{target: target}, true })
+}
+
 func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, read front) {
 	all := &flows{f: f, socket: socket, byKey: map[flowKey]*flow{}}
 	defer all.work.Wait()
@@ -73,7 +81,7 @@ func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, rea
 			continue
 		}
 		to, _ := netip.AddrFromSlice(header.Dst)
-		if id, ok := read(to); !ok || !all.take(ctx, flowKey{client, id}, frame(buf[:n])) {
+		if id, ok := read(to); !ok || !all.take(ctx, flowKey{client, to, id}, frame(buf[:n])) {
 			f.counts.dropped.Add(1)
 		}
 	}
@@ -126,7 +134,7 @@ func (all *flows) open(ctx context.Context, key flowKey) *flow {
 	all.work.Go(func() {
 		client := all.frameFlow(ctx, fl)
 		var open sync.WaitGroup
-		all.f.serveRoute(ctx, key.route, search{datagrams: true}, client, &open)
+		all.f.serveRoute(ctx, key.route, search{datagrams: true, shared: key.route.isShared()}, client, &open)
 		open.Wait()
 		client.close()
 		fl.idle.Stop()
@@ -137,7 +145,7 @@ func (all *flows) open(ctx context.Context, key flowKey) *flow {
 
 // frameFlow returns a flow as a client. Replies come from the address to which it has sent.
 func (all *flows) frameFlow(ctx context.Context, fl *flow) *framed {
-	source := (&ipv4.ControlMessage{Src: fl.key.route.address().AsSlice()}).Marshal()
+	source := (&ipv4.ControlMessage{Src: fl.key.to.AsSlice()}).Marshal()
 	locked := func(change func(*flow)) {
 		all.mu.Lock()
 		defer all.mu.Unlock()

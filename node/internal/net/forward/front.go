@@ -67,7 +67,7 @@ func SharedTargets(s *state.State) (targets []routing.Target) {
 	return slices.Compact(targets)
 }
 
-// ServeShared is like ServeFront, for a listener behind this node's address of a shared port.
+// ServeShared is like ServeFront, for a listener behind this node's address of a shared or former port.
 func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target routing.Target) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
@@ -84,7 +84,11 @@ func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target rout
 			if r.Shared == 0 { // the client may come round again; not at full speed
 				wait.For(ctx, addressLag)
 			}
-			f.serve(ctx, search{target: target, shared: true}, c, &conns)
+			s := search{target: target, shared: true}
+			if r.ShowsVisitors && !fromThisMachine(c) {
+				s.visitor = c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+			}
+			f.serve(ctx, s, c, &conns)
 		})
 	})
 }

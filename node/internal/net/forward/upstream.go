@@ -1,9 +1,11 @@
 package forward
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"syscall"
@@ -41,8 +43,9 @@ type search struct {
 	confirm   bool   // the client waits for a line
 	impatient bool   // it does not wait for a running container to listen
 	datagrams bool
-	ownClient bool // see Request
-	shared    bool // the client came through this node's address of the target, which must not lead it here again
+	ownClient bool       // see Request
+	visitor   netip.Addr // see Request
+	shared    bool       // the client came through this node's address of the target, which must not lead it here again
 
 	pending, failed, declined map[string]bool // by node
 }
@@ -98,7 +101,7 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 			}
 			trying = &f.peer(next.Node).reputation
 			s.pending[next.Node], delay = true, trying.stagger()
-			f.attempt(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient}, next.Upstream, results)
+			f.attempt(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient, Visitor: s.visitor}, next.Upstream, results)
 		}
 		select {
 		case last = <-results:
@@ -225,11 +228,15 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 	return c, nil
 }
 
-// dialAddress has the keeper connect if the client wants one of several instances. If it cannot, the address holds the client or
-// chooses for it.
+// dialAddress has the keeper connect if the client wants one of several instances, or is a visitor to be shown. If it cannot,
+// the address holds the client or chooses for it.
 func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request) (net.Conn, error) {
-	if req.Sibling != 0 && !req.Datagrams {
-		if c, err := handoff.Enter(f.cfg.Dir, handoff.Entry{Address: address, Index: req.Sibling.Index()}); err == nil {
+	if (req.Sibling != 0 || req.Visitor.IsValid()) && !req.Datagrams {
+		entry := handoff.Entry{Address: address, Index: req.Sibling.Index(), Visitor: req.Visitor}
+		if req.Sibling == 0 {
+			entry.Index = rand.Int() // any
+		}
+		if c, err := handoff.Enter(f.cfg.Dir, entry); err == nil {
 			return c, nil
 		}
 	}
@@ -252,9 +259,7 @@ func dialInstance(ctx context.Context, address string, req Request) (net.Conn, e
 		if dialer.LocalAddr != nil {
 			setOption(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // else all destinations share one range of ports
 		}
-		if req.clientTag != 0 {
-			setOption(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(req.clientTag))
-		}
+		setOption(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(cmp.Or(req.clientTag, routing.OwnTag)))
 		return nil
 	}
 	if !req.Datagrams {

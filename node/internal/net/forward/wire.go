@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"strconv"
 	"strings"
@@ -15,7 +16,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist and own
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist, own and visitor
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -32,8 +33,9 @@ type Request struct {
 	Number    uint16 // the port, if that of Target is routing.AnyPort
 	Sibling   routing.Sibling
 	Datagrams bool
-	Insist    bool // the sender has nothing better, so an upstream of last resort will do
-	OwnClient bool // the client is on the sender's machine, and no stranger at a shared port or an ingress
+	Insist    bool       // the sender has nothing better, so an upstream of last resort will do
+	OwnClient bool       // the client is on the sender's machine, and no stranger at a shared port or an ingress
+	Visitor   netip.Addr // of a stranger, if the instance is to see it
 
 	clientTag uint32 // set by the receiver: see routing.NodeTag
 }
@@ -71,6 +73,9 @@ func (r Request) String() string {
 	if r.Sibling != 0 {
 		v.Set("sibling", strconv.Itoa(int(r.Sibling)))
 	}
+	if r.Visitor.IsValid() {
+		v.Set("visitor", r.Visitor.String())
+	}
 	return v.Encode()
 }
 
@@ -88,6 +93,7 @@ func ParseRequest(line string) (Request, error) {
 	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
 		r.Sibling = routing.Sibling(sibling)
 	}
+	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most have none
 	if v.Has("pinned") {
 		r.Target.Node = r.Node
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
@@ -179,7 +178,7 @@ func (a *applier) port(socket string) int { return int(a.address(socket).Port())
 
 func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPort {
 	shared := map[routing.Target]netip.AddrPort{}
-	for _, target := range forward.SharedTargets(s) {
+	for target := range relaySockets(s, a.cfg.Node) {
 		if address := a.address(proxy.SharedSocket(target)); address.IsValid() {
 			shared[target] = address
 		}
@@ -187,13 +186,13 @@ func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPor
 	return shared
 }
 
-// setRules also closes the sockets behind shared ports, whose clients come through the address.
+// setRules also closes the sockets behind shared and former ports, whose clients come through the address.
 func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
 	r := kernelRules{a.stored.Table, a.port(proxy.SocketFront), a.port(proxy.SocketDNS)}
 	r.table.Closed = slices.Clip(r.table.Closed)
 	for _, route := range r.table.Routes {
 		if at, ok := shared[route.Target]; ok {
-			r.table.Closed = append(r.table.Closed, routing.ClosedPort{Host: at.Addr().String(), Port: int(at.Port()), Systems: route.Systems})
+			r.table.Closed = append(r.table.Closed, routing.ClosedPort{Host: at.Addr().String(), Port: int(at.Port())})
 		}
 	}
 	r.table.Redirects = slices.Clone(r.table.Redirects)

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
@@ -55,7 +56,6 @@ func (p Ports) withDefaults(ctx context.Context) Ports {
 // wantedSockets returns the sockets that the routes need, by name.
 func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
 	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
-	host := s.ListenHost(table.Node)
 	if len(table.Routes) > 0 {
 		sockets[proxy.SocketFront] = keeper.ProxySocket{TCP: true, UDP: true, Loopback: true}
 		sockets[proxy.SocketDNS] = sockets[proxy.SocketFront]
@@ -71,17 +71,35 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, servedHere) {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
 		}
-		for _, target := range forward.SharedTargets(s) {
-			sockets[proxy.SharedSocket(target)] = keeper.ProxySocket{Host: host, TCP: true}
+		for target, socket := range relaySockets(s, table.Node) {
+			sockets[proxy.SharedSocket(target)] = socket
 		}
 	}
-	host = cfg.ingressHost(s, table.Node)
+	host := cfg.ingressHost(s, table.Node)
 	for _, site := range routes.Sites {
 		sockets[proxy.SocketHTTP] = keeper.ProxySocket{Host: host, Port: ports().HTTP, TCP: true}
 		if site.TLS != state.TLSOff {
 			sockets[proxy.SocketHTTPS] = keeper.ProxySocket{Host: host, Port: ports().HTTPS, TCP: true}
 			sockets[proxy.SocketHTTP3] = keeper.ProxySocket{Host: host, Port: ports().HTTPS, UDP: true}
 		}
+	}
+	return sockets
+}
+
+// relaySockets returns the sockets behind a node's shared and former ports.
+func relaySockets(s *state.State, node string) map[routing.Target]keeper.ProxySocket {
+	sockets := map[routing.Target]keeper.ProxySocket{}
+	host := s.ListenHost(node)
+	for _, target := range forward.SharedTargets(s) {
+		sockets[target] = keeper.ProxySocket{Host: host, TCP: true}
+	}
+	// With a socket on all addresses, the keeper opens the port wherever it is published. Only BPF keeps strangers from the socket itself.
+	if !hostaddr.IsLoopback(host) && s.Nodes.At(node).Redirects() {
+		host = ""
+	}
+	for _, p := range plan.FormerPorts(s, node) {
+		hasUDP := p.Publish == "" || slices.ContainsFunc(p.Publish.Endpoints(), func(e state.Endpoint) bool { return e.UDP })
+		sockets[routing.Target{System: p.System, Service: p.Service, Port: p.Name}] = keeper.ProxySocket{Host: host, TCP: true, UDP: hasUDP}
 	}
 	return sockets
 }

@@ -61,7 +61,7 @@ func slotFront(socket string) (index int, ok bool) {
 	return index, ok && err == nil
 }
 
-// SharedSocket returns the name of the socket behind a shared port.
+// SharedSocket returns the name of the socket behind a shared or former port.
 func SharedSocket(t routing.Target) string {
 	b, _ := json.Marshal(t) // it has only strings
 	return sharedPrefix + string(b)

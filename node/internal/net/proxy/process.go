@@ -157,6 +157,9 @@ func (p *process) serve(ctx context.Context, s handoff.Socket) {
 		}
 		if target, ok := sharedTarget(s.Name); ok {
 			p.serving.Go(func() { p.forward.ServeShared(ctx, s.TCP, target) })
+			if s.UDP != nil {
+				p.serving.Go(func() { p.forward.ServeSharedDatagrams(ctx, s.UDP, target) })
+			}
 		}
 	}
 }
