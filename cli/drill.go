@@ -17,10 +17,11 @@ func newDrillCommand(c *console) *cobra.Command {
 	var accept, fresh bool
 	cmd := &cobra.Command{
 		Use:   "drill SERVICE",
-		Short: "Test that a service comes back from a remote",
-		Long: "Fetch a service's newest backup from a remote, restore it, and start the service on it, with scratch copies of its\n" +
-			"dependencies and cut off from production. Then run its health check and the verify command of its state block, and\n" +
-			"compare the amount of its data with earlier drills. The running service is not touched.\n\n" +
+		Short: "Test that an application comes back from a remote",
+		Long: "Fetch the newest backup of a service and the rest of its application from a remote, restore it, and start all services on\n" +
+			"it, cut off from production. Then run their health checks and the verify commands of their state blocks, and compare the\n" +
+			"amounts of data with earlier drills. The result counts for each service with data, except those that the drill says it\n" +
+			"left out. The running services are not touched.\n\n" +
 			"The exit code is 1 if the drill failed, could not be tried, or found that the data have shrunk. A drill that has\n" +
 			"begun goes on without this command, and isonomia events has its result.",
 		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink\n  isonomia drill db --exempt jobs",
@@ -102,6 +103,14 @@ func (c *console) showDrill(d api.Drill) error {
 		}
 		for line := range strings.SplitSeq("The "+d.String(), "\n") {
 			c.sayf("%s", oneLine(line))
+		}
+		for _, store := range d.Stores {
+			if store.Service != d.Service {
+				c.sayf("  with snapshot %d of %s: %s", store.Generation, oneLine(store.Service), store.Verdict)
+			}
+		}
+		for _, o := range d.LeftOut {
+			c.sayf("  left out %s: %s", oneLine(o.Service), oneLine(o.Reason))
 		}
 		if d.Verdict == api.DrillShrunk {
 			c.sayf("If that is wanted: isonomia drill %s --accept-shrink; for a queue, --exempt TABLE", oneLine(d.Service))

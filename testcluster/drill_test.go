@@ -71,7 +71,7 @@ func TestADrillLeavesProductionAlone_Long(t *testing.T) {
 	deployed(t, cli(t, n, "exec", "app", "--", "./write", "production"))
 	says(t, cli(t, n, "drill", "app"), ExitFailed, "backup remote add")
 	drillRemote(t, n)
-	if d := drilled(t, c.Node(1), api.DrillPassed, "", "app"); d.Node != "n2" || d.RestoreSeconds == 0 {
+	if d := drilled(t, c.Node(1), api.DrillPassed, "", "app"); d.Node != "n2" || d.RestoreSeconds == 0 || len(d.Stores) != 3 {
 		t.Errorf("%+v", d)
 	}
 	drilled(t, n, api.DrillPassed, "", "app", "--node", "n1")
@@ -82,6 +82,9 @@ func TestADrillLeavesProductionAlone_Long(t *testing.T) {
 	drilled(t, n, api.DrillFailed, "exit status 3: no login to redis://default:(secret ", "app")
 	says(t, cli(t, n, "status", "--json"), 0, "drill_failed")
 
+	drilled(t, n, api.DrillFailed, "app: verify", "books")
+
+	deploy(`["true"]`)
 	good := drilled(t, n, api.DrillPassed, "", "books")
 	deployed(t, cli(t, n, "exec", "books", "--", "sqlite3", "database.sqlite", "DELETE FROM sale"))
 	deployed(t, cli(t, n, "backup", "run"))
@@ -137,6 +140,68 @@ func TestDrillsSurviveKillsAndDamage_Long(t *testing.T) {
 	await("too much data for a drill, even once the store has given way", `head -c 44M /dev/urandom > $0/state/default/notes/live/data`)
 	deployed(t, cli(t, n, "backup", "run"))
 	awaitOutput(t, n, "no room for a second copy", "events")
+}
+
+// No service names another in depends_on, and none has a health check. worker exits until web serves, and tunnel needs the internet.
+const drilledProject = `  web:
+    <<: &program {image: ./image.tar, stop_signal: SIGKILL, deploy: {update_config: {monitor: 1ms}}}
+    command: ["busybox mkdir -p /www/cgi-bin; cat /page > /www/cgi-bin/index.cgi; busybox chmod -R +x /www; exec httpd -f -h /www"]
+    ports: ["8080:80"]
+    volumes: ["uploads:/data", "./page:/page:ro"]
+    x-isonomia: {placement: {nodes: n1}}
+  rows:
+    <<: *program
+    command: ["exec httpd -f -p 3306 -h /data"]
+    volumes: ["rows:/data"]
+    x-isonomia: {placement: {nodes: n2}}
+  worker:
+    <<: *program
+    command: ["[ -z $$ISONOMIA_DRILL ] || busybox nc web 80 < /dev/null; exec sleep 1d"]
+    tmpfs: /data
+  %s
+volumes:
+  rows: {x-isonomia: {backups: {freeze: true}}}
+  uploads: {x-isonomia: {backups: {freeze: true, verify: [sh, -c, "busybox wget -O- http://rows:3306/row | grep photo"]}}}
+`
+
+const drilledPage = `#!/bin/sh
+[ -f /data/$(busybox wget -qO- http://rows:3306/row) ] || busybox printf 'Status: 500 No file\r\n'
+busybox printf 'Content-Type: text/plain\r\n\r\n'
+`
+
+func TestDrillOfAnApplication_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	n := real(t, 2, WithoutInvariants()).Node(0) // the invariants ask test services
+	p := newComposeProject(t, n, "default")
+	p.write("page", drilledPage)
+	deployed(t, p.up(fmt.Sprintf(drilledProject, "")))
+	p.prints("web", "touch /data/photo", "")
+	p.prints("rows", "echo photo-lost > /data/row", "")
+	drillRemote(t, n)
+	p.prints("rows", "echo photo > /data/row", "") // production is well
+	if d := drilled(t, n, api.DrillFailed, "web answers GET / with 500", "volume-rows", "--node", "n1"); len(d.Stores) != 2 {
+		t.Errorf("%+v", d)
+	}
+
+	deployed(t, p.up(fmt.Sprintf(drilledProject, `tunnel: {<<: *program, tmpfs: /data, command: ["[ -z $$ISONOMIA_DRILL ] || busybox nslookup edge.invalid; exec sleep 1d"]}
+  cache: {<<: *program, command: ["exec sleep 1d"], x-isonomia: {backups: {offsite: false, freeze: true}}}`)))
+	says(t, cli(t, n, "drill", "volume-uploads", "--fresh"), 0, "of volume-rows: passed", "left out cache: the backup has no data", "left out tunnel: it may need edge.invalid")
+	awaitOutput(t, n, "it left out cache, tunnel (", "events")
+	entries, err := n.API().Timeline(t.Context(), "default", "volume-rows")
+	if err != nil || !strings.Contains(fmt.Sprint(entries), "it left out cache, tunnel (") {
+		t.Errorf("%v, %v", entries, err)
+	}
+	var statuses []api.BackupStatus
+	succeeded(t, json.Unmarshal([]byte(cli(t, n, "backup", "status", "--json").Stdout), &statuses))
+	var proven []string
+	for _, status := range statuses {
+		if status.LastProven != nil {
+			proven = append(proven, status.Service)
+		}
+	}
+	if fmt.Sprint(proven) != "[volume-rows volume-uploads]" {
+		t.Errorf("proven: %v", proven)
+	}
 }
 
 // The servers are not the databases' own services, so scratch servers stand in for them.

@@ -21,7 +21,8 @@ func (e *examination) checkDrills(r state.InstanceSpec) {
 		add(Problem{Code: code, Subject: remote, Since: since, Hint: "isonomia drill " + r.Service + " --remote " + remote,
 			Message: withReason(fmt.Sprintf("the drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
-	if shrink := plan.Shrink(record); shrink != "" {
+	isWatched := every > 0 || !record.Incidental // nobody has asked about the size of a cache
+	if shrink := plan.Shrink(record); shrink != "" && isWatched {
 		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" have shrunk", shrink) + e.lastGoodBackup(record) + "; if the loss is wanted, accept it",
 			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
 	}

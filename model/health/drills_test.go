@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +51,18 @@ func TestDrillProblems(t *testing.T) {
 		}
 		if strings.Join(got, " ") != test.want {
 			t.Errorf("%+v: %q", test, got)
+		}
+	}
+}
+
+func TestShrinkOfAStoreThatNobodyDrills(t *testing.T) {
+	t.Parallel()
+	for block, want := range map[string]bool{"state {}": false, `state { drill = "24h" }`: true} {
+		s := newScene(t, modeltest.Service("cache", block))
+		s.Must(state.RecordDrills{Component: s.Instance("cache").CustodyKey(), Drills: state.Drills{Incidental: true, Peak: state.Amounts{"files": 100}}})
+		s.seen.Systems = map[string]Wanted{"default": {}}
+		if got := slices.ContainsFunc(Problems(s.S, s.seen), func(p Problem) bool { return p.Code == DataShrunk }); got != want {
+			t.Errorf("%s: %t", block, got)
 		}
 	}
 }

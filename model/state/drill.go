@@ -43,6 +43,8 @@ type Drill struct {
 	Reason     string        `cbor:"9,keyasint,omitempty"` // why it did not pass
 	// Target is the time to which an archive of WAL was recovered. Since Version 10.
 	Target time.Time `cbor:"10,keyasint,omitzero" json:",omitzero"`
+	// LeftOut tells people which services of the application it did not test, and why. Since Version 18.
+	LeftOut string `cbor:"68,keyasint,omitempty" json:",omitempty"`
 }
 
 // RemoteDrills are the drills of one component from one remote.
@@ -76,6 +78,18 @@ type Drills struct {
 	Peak     Amounts   `cbor:"6,keyasint,omitempty"`
 	// Past has the drills that are no remote's last one any more. Only Apply changes it. Since Version 8.
 	Past []PastDrill `cbor:"7,keyasint,omitempty" json:",omitempty"`
+	// Incidental says that the component has only taken part in the drills of others. Since Version 18.
+	Incidental bool `cbor:"68,keyasint,omitempty" json:",omitempty"`
+	// Baseline is zero if no drill of the whole application has passed. Since Version 18.
+	Baseline DrillBaseline `cbor:"69,keyasint,omitzero" json:",omitzero"`
+}
+
+// DrillBaseline is what the last drill that passed has shown of an application's services.
+type DrillBaseline struct {
+	Setup  string   `cbor:"1,keyasint,omitempty"` // a digest of what ran and what was lacking
+	Worked []string `cbor:"2,keyasint,omitempty"`
+	// Exempt are services without which drills passed before Version 18, and which have worked in none since.
+	Exempt []string `cbor:"3,keyasint,omitempty"`
 }
 
 // PastDrill is a drill with the name of its remote.

@@ -57,6 +57,9 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 	defer cancel()
 	d := &drillRun{instances: a.instances, send: tell,
 		input: drillInput{Order: o, Allowed: a.cfg.Allowed, Dir: cmp.Or(o.Subject().Places[0].DataDir, a.cfg.Dir), StandIns: map[string]map[string]string{}}}
+	if o.Survey {
+		return d.offer(ctx)
+	}
 	d.tell(drill.Message{Stage: drill.Preparing, What: "a scratch instance"})
 	err := activate.Untried(errors.New("the node was busy with a verification"))
 	a.withScratch(ctx, func() { err = d.run(ctx, from) })
@@ -64,10 +67,39 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 	if d.report.NoRoom = disk.IsFull(err); o.AsStream && err == nil {
 		d.report.Reason = comparedAsStream + "; the service was not started"
 	}
+	texts := []*string{&d.report.Reason, &d.report.Unread, &d.report.Outside}
+	for i := range d.report.Faults {
+		texts = append(texts, &d.report.Faults[i].Reason)
+	}
 	for _, m := range o.Members {
-		d.report.Reason, d.report.Unread = redact(d.report.Reason, m.Secrets), redact(d.report.Unread, m.Secrets)
+		for _, text := range texts {
+			*text = redact(*text, m.Secrets)
+		}
 	}
 	return d.report
+}
+
+// offer answers a survey: what this node can spare without evicting anything, and which members it cannot run.
+func (d *drillRun) offer(ctx context.Context) drill.Report {
+	space, err := disk.SpaceAt(d.cfg.Dir)
+	if err != nil {
+		return drill.Report{Verdict: state.DrillUntried, Reason: err.Error()}
+	}
+	report := drill.Report{Verdict: state.DrillPassed, Refused: map[string]string{},
+		Room: plan.DrillRoom{Disk: space.Budget(), Memory: confine.AvailableMemory(), Data: map[string]int64{}}}
+	for _, m := range d.input.Members {
+		report.Room.Data[m.Spec.Service] = d.cfg.States.RoomForDrill(ctx, m.Snapshot)
+		err := d.checkMember(ctx, m)
+		for _, mount := range rights.Mounts(m.Spec.Spec.Launch) {
+			if err == nil {
+				_, err = os.Stat(mount.From)
+			}
+		}
+		if err != nil {
+			report.Refused[m.Spec.Service] = redact(err.Error(), m.Secrets)
+		}
+	}
+	return report
 }
 
 func judgeDrill(err error) (_ state.DrillVerdict, reason string) {
@@ -81,7 +113,7 @@ func judgeDrill(err error) (_ state.DrillVerdict, reason string) {
 }
 
 func (d *drillRun) tell(m drill.Message) {
-	if d.report.Stage = m.Stage; m.Stage == drill.Verifying {
+	if d.report.Stage = m.Stage; m.Stage == drill.Verifying && d.report.Restore == 0 {
 		d.report.Restore = time.Since(d.began)
 	}
 	d.send(m)
@@ -118,15 +150,7 @@ func (d *drillRun) checkMembers(ctx context.Context) error {
 	var memory int64
 	for _, m := range d.input.Members {
 		memory += m.Spec.Needs[state.AttrMemory] / 1000
-		spec := m.Spec.Spec
-		spec.Settings = settingsOf(m)
-		err := cmp.Or(refusal(d.cfg.Allowed, rights.Of(spec)), checkAccounts(d.cfg.Allowed, spec))
-		for _, text := range m.Spec.Requires {
-			if required, bad := types.ParseRequirement(text); err == nil && bad == nil {
-				err = programs.Check(ctx, required)
-			}
-		}
-		if err != nil {
+		if err := d.checkMember(ctx, m); err != nil {
 			return fmt.Errorf("%s: %w", m.Spec.Service, err)
 		}
 	}
@@ -134,6 +158,18 @@ func (d *drillRun) checkMembers(ctx context.Context) error {
 		return fmt.Errorf("the services need %d MiB of memory, and %d are available", memory>>20, available>>20)
 	}
 	return nil
+}
+
+func (d *drillRun) checkMember(ctx context.Context, m drill.Member) error {
+	spec := m.Spec.Spec
+	spec.Settings = settingsOf(m)
+	err := cmp.Or(refusal(d.cfg.Allowed, rights.Of(spec)), checkAccounts(d.cfg.Allowed, spec))
+	for _, text := range m.Spec.Requires {
+		if required, bad := types.ParseRequirement(text); err == nil && bad == nil {
+			err = programs.Check(ctx, required)
+		}
+	}
+	return err
 }
 
 func settingsOf(m drill.Member) map[string]string {
@@ -312,7 +348,10 @@ func (d *drillRun) runSandbox(ctx context.Context) error {
 	go func() { out.CloseWithError(sandbox.Run(ctx, spec, bytes.NewReader(input), out)) }()
 	report, err := drill.Follow(messages, d.tell)
 	_, _ = io.Copy(io.Discard, messages) // until the sandbox has ended
-	switch d.report.Amounts, d.report.Omitted, d.report.Unread = report.Amounts, report.Omitted, report.Unread; {
+	report.Stage = d.report.Stage
+	report.Restore = d.report.Restore
+	d.report = report
+	switch {
 	case err != nil || ctx.Err() != nil:
 		return activate.Untried(cmp.Or(context.Cause(ctx), err))
 	case report.Verdict == state.DrillUntried:

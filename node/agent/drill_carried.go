@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 )
 
-// measureCarried dumps a subject that came with its server. That proves that it is there and can be read, and counts its rows.
+// measureCarried dumps a database that came with its server. That proves that it is there and can be read, and counts its rows.
 func (c *scratchSite) measureCarried(ctx context.Context, m drill.Member) error {
 	r, in := c.instance(m)
 	t, err := c.agent.instances.target(r.InstanceSpec, in)
@@ -24,7 +24,7 @@ func (c *scratchSite) measureCarried(ctx context.Context, m drill.Member) error 
 	}
 	facts, err := c.agent.cfg.States.Facts(ctx, t.Stage, d.Snapshot)
 	if err == nil {
-		c.report.Amounts = plan.AmountsOf(d.Snapshot, facts)
+		c.count(m, plan.AmountsOf(d.Snapshot, facts))
 	}
 	return err
 }

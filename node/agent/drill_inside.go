@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -59,51 +60,103 @@ type drillInput struct {
 // scratchSite is the members of a drill on one node.
 type scratchSite struct {
 	drillInput
-	agent    *Agent
-	state    *state.State
-	store    *snapshotstore.Store
-	password string // of drillLogin
-	out      *json.Encoder
-	report   drill.Report
+	agent       *Agent
+	state       *state.State
+	store       *snapshotstore.Store
+	password    string // of drillLogin
+	out         *json.Encoder
+	report      drill.Report
+	members     []*siteMember          // as in Members
+	unknownHost atomic.Pointer[string] // the last one that a member has looked up
 }
 
 func drillInside([]string) error {
-	site := &scratchSite{out: json.NewEncoder(os.Stdout), password: rand.Text()}
+	site := &scratchSite{out: json.NewEncoder(os.Stdout), password: rand.Text(), report: drill.Report{OtherAmounts: map[string]state.Amounts{}}}
 	if err := json.NewDecoder(os.Stdin).Decode(&site.drillInput); err != nil {
 		return fmt.Errorf("read the order: %w", err)
 	}
 	err := site.run(context.Background())
+	site.report.Outside = site.soughtOutside()
 	site.report.Verdict, site.report.Reason = judgeDrill(err)
 	return site.out.Encode(drill.Message{Report: &site.report})
 }
 
 func (c *scratchSite) run(ctx context.Context) error {
+	if !c.Whole {
+		c.Members = c.InSequence()
+	}
+	for _, m := range c.Members {
+		c.members = append(c.members, &siteMember{Member: m})
+	}
 	if err := c.open(ctx); err != nil {
 		return activate.Untried(err)
 	}
-	for _, m := range c.Members {
-		if err := c.prepare(ctx, m); err != nil {
-			return activate.Untried(fmt.Errorf("%s: %w", m.Spec.Service, err))
-		}
-		if err := c.restore(ctx, m); err != nil {
-			return fmt.Errorf("snapshot %d of %s does not load: %w", m.Snapshot.Generation, m.Spec.Service, err)
-		}
-		if m.Carried && m.Spec.Key == c.Subject().Spec.Key {
-			if err := c.measureCarried(ctx, m); err != nil {
-				return err
-			}
-		}
-		if err := c.start(ctx, m); err != nil {
-			return fmt.Errorf("%s does not start: %w", m.Spec.Service, err)
-		}
+	if err := c.prepareAll(ctx); err != nil {
+		return err
 	}
-	c.tell(drill.Verifying, c.Subject())
-	for _, m := range c.Members {
-		if err := c.readDatabase(ctx, m); err != nil {
+	var pages []error
+	for again := true; again; again = c.restartEnded(ctx) {
+		if err := c.startAll(ctx); err != nil {
+			return err
+		}
+		pages = c.visitAll(ctx)
+	}
+	if err := c.verifyAll(ctx); err != nil {
+		return err
+	}
+	for i, m := range c.members {
+		if err := c.lastLook(ctx, m, pages[i]); err != nil {
 			return err
 		}
 	}
-	return c.verify(ctx, c.Members[len(c.Members)-1])
+	return nil
+}
+
+func (c *scratchSite) prepareAll(ctx context.Context) error {
+	for _, m := range c.members {
+		err := c.prepare(ctx, m.Member)
+		if err != nil {
+			m.phase = memberDown
+			err = activate.Untried(fmt.Errorf("%s: %w", m.Spec.Service, err))
+		}
+		_, isDatabase := c.database(m.Member)
+		m.program = m.Spec.Spec.Type == types.Process && !isDatabase
+		if err := c.fault(m.Spec.Service, m, plan.DrillHindered, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lastLook reports a member that never got its turn, has ended, or has answered its visit with the error page.
+func (c *scratchSite) lastLook(ctx context.Context, m *siteMember, page error) error {
+	switch {
+	case m.phase == memberWaiting:
+		return c.fault(m.Spec.Service, m, plan.DrillHindered, errors.New("it needs "+c.awaitedBy(m)))
+	case m.phase == memberUp && c.Whole:
+		return c.fault(m.Spec.Service, m, plan.DrillNotServing, cmp.Or(c.ended(ctx, m), page))
+	}
+	return nil
+}
+
+func (c *scratchSite) member(service string) *siteMember { return c.members[c.indexOf(service)] }
+
+func (c *scratchSite) database(m drill.Member) (imageDatabase, bool) {
+	r, _ := c.instance(m)
+	return c.agent.instances.databaseOf(c.state, r.InstanceSpec)
+}
+
+func (c *scratchSite) count(m drill.Member, amounts state.Amounts) {
+	if m.Spec.Key == c.Subject().Spec.Key {
+		c.report.Amounts = amounts
+	} else {
+		c.report.OtherAmounts[m.Spec.Service] = amounts
+	}
+}
+
+// keyInDrill returns the key that a member's instance has in the sandbox.
+func keyInDrill(m drill.Member) string {
+	return state.InstanceKey(drillNode, filepath.Base(m.Spec.Key))
 }
 
 func (c *scratchSite) tell(stage drill.Stage, m drill.Member) {
@@ -146,7 +199,7 @@ func (c *scratchSite) asState() *state.State {
 	moved := map[string]string{}
 	for _, m := range c.Members {
 		r := m.Spec
-		r.Key, r.Node, r.Exclusive, r.DependsOn = state.InstanceKey(drillNode, filepath.Base(r.Key)), drillNode, false, nil
+		r.Key, r.Node, r.Exclusive, r.DependsOn = keyInDrill(m), drillNode, false, nil
 		moved[m.Spec.Key] = r.Key
 		for _, on := range m.Spec.DependsOn {
 			if moved[on] != "" && filepath.Dir(on) == m.Spec.Node { // it is in the groups of these
@@ -191,13 +244,15 @@ func overlaid(below, above map[string]string) map[string]string {
 func (c *scratchSite) instance(m drill.Member) (state.Instance, activate.Instance) {
 	r := c.state.ServiceInstances(m.Spec.System, m.Spec.Service)[0]
 	in := c.agent.instances.of(c.state, r.InstanceSpec, 0)
-	in.Node, in.Attempt, in.Spec.StartDeadline = m.Places[0].Node, 1, drillSlack*in.Spec.ReadyWithin()
+	in.Node = m.Places[0].Node
+	in.Attempt = max(c.member(r.Service).attempts, 1)
+	in.Spec.StartDeadline = drillSlack * in.Spec.ReadyWithin()
 	if h := in.Spec.Health; h != nil {
 		h.Timeout = drillSlack * cmp.Or(h.Timeout, types.HealthTimeout)
 	}
 	if types.Of(in.Type).HasLogin() {
 		in.Logins, _ = c.agent.instances.loginsTo(c.state, r.InstanceSpec) // givenSecrets never fails
-		if m.Spec.Key == c.Subject().Spec.Key && len(c.Verify) > 0 {
+		if len(m.Verify) > 0 {
 			in.Logins[drillLogin] = []byte(c.password)
 		}
 	}
@@ -244,29 +299,14 @@ func (c *scratchSite) restore(ctx context.Context, m drill.Member) error {
 	t.Omit = func(what string) { c.report.Omitted = append(c.report.Omitted, what) }
 	t.At = m.Target
 	// The size of a chain says nothing about its rows.
-	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || m.Spec.Key != c.Subject().Spec.Key || types.Of(r.Spec.Type).Archives {
+	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || !m.IsTested() || types.Of(r.Spec.Type).Archives {
 		return err
 	}
 	facts, err := c.agent.cfg.States.Facts(ctx, t.Stage, m.Snapshot)
 	if err == nil {
-		c.report.Amounts = plan.AmountsOf(m.Snapshot, facts)
+		c.count(m, plan.AmountsOf(m.Snapshot, facts))
 	}
 	return err
-}
-
-// start returns when a member is healthy, and answers wherever its dependents look for it.
-func (c *scratchSite) start(ctx context.Context, m drill.Member) error {
-	if m.Spec.IsJob() { // a run is no test of the data
-		return nil
-	}
-	c.tell(drill.Starting, m)
-	_, in := c.instance(m)
-	if err := c.module(m).Start(ctx, in); errors.Is(err, keeper.ErrContainer) { // that says nothing about the data
-		return activate.Untried(err)
-	} else if err != nil {
-		return err
-	}
-	return activate.Untried(c.route(ctx, m, in))
 }
 
 // running returns the start of a member, or why it has ended.

@@ -47,6 +47,7 @@ func (c *scratchSite) serveNames(ctx context.Context) (port int, err error) {
 	}
 	r, systemAt := resolver.New(nil), func(netip.Addr) string { return system }
 	r.SetNames(c.Names)
+	r.OnUnknownHost = func(name string) { c.unknownHost.Store(&name) }
 	go func() { _ = r.Serve(tcp, systemAt) }()
 	go func() { _ = r.ServePacket(udp, systemAt) }()
 	return tcp.Addr().(*net.TCPAddr).Port, nil
@@ -89,7 +90,7 @@ func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
 		}
 	}
 	if m.Spec.Spec.Launch.Container.Enabled {
-		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{m.Spec.Key}}
+		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{keyInDrill(m)}}
 	}
 	return slices.Collect(maps.Values(byNumber))
 }

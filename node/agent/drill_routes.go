@@ -53,7 +53,7 @@ func routeToStandIn(ctx context.Context, m drill.Member, in activate.Instance, s
 		if info, err := os.Lstat(usual); err == nil && info.Mode().Type() == fs.ModeSocket {
 			_ = os.Remove(usual) // the dead likeness of the machine's
 		}
-		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forward(ctx, usual, socket) {
+		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forward(ctx, usual, socket) != nil {
 			_ = os.Chmod(usual, 0o666)
 		}
 	}
@@ -69,13 +69,13 @@ func routeToStandIn(ctx context.Context, m drill.Member, in activate.Instance, s
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// forward passes connections on for the rest of the process. It does nothing if the address is taken, as by a program
+// forward passes connections on until its listener is closed. It returns nil if the address is taken, as by a program
 // that listens on all hosts. An address is a path, or a host and a port.
-func forward(ctx context.Context, from, to string) bool {
+func forward(ctx context.Context, from, to string) net.Listener {
 	network := map[bool]string{true: "unix", false: "tcp"}
 	l, err := new(net.ListenConfig).Listen(ctx, network[filepath.IsAbs(from)], from)
 	if err != nil {
-		return false
+		return nil
 	}
 	go func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
@@ -86,5 +86,5 @@ func forward(ctx context.Context, from, to string) bool {
 			}
 		}
 	}()
-	return true
+	return l
 }

@@ -92,11 +92,11 @@ func (o ownStore) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadC
 	return frames, nil
 }
 
-// readDatabase has a member of a drill read all its data, if it is a database that has them in the subject.
-func (c *scratchSite) readDatabase(ctx context.Context, m drill.Member) error {
+// readDatabase has a member of a drill read all its data, if it is a database that has them in store.
+func (c *scratchSite) readDatabase(ctx context.Context, m drill.Member, store string) error {
 	r, in := c.instance(m)
 	db, ok := c.agent.instances.databaseOf(c.state, r.InstanceSpec)
-	if !ok || db.holder() != c.Subject().Spec.Service {
+	if !ok || db.holder() != store {
 		return nil
 	}
 	p, err := c.running(ctx, m, in)

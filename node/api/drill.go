@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -50,6 +51,43 @@ type Drill struct {
 	Verify         []string         `json:"verify,omitempty"`
 	Amounts        map[string]int64 `json:"amounts,omitempty"` // "bytes", "files", "rows.TABLE"
 	Notes          []string         `json:"notes,omitempty"`
+	// Stores are the services with data for which the drill counts, first the one that was asked for.
+	Stores []DrilledStore `json:"stores,omitempty"`
+	// LeftOut are the services of the application that it did not test.
+	LeftOut DrillOmissions `json:"left_out,omitempty"`
+}
+
+// DrilledStore is the result of a drill for one service with data.
+type DrilledStore struct {
+	Service    string       `json:"service"`
+	Verdict    DrillVerdict `json:"verdict"`
+	Generation uint64       `json:"generation,omitempty"` // of the snapshot
+	Taken      time.Time    `json:"taken,omitzero"`       // when the snapshot was
+}
+
+// DrillOmission is a service that a drill has left out.
+type DrillOmission struct {
+	Service string `json:"service"`
+	Reason  string `json:"reason"`
+}
+
+// DrillOmissions are sorted by service.
+type DrillOmissions []DrillOmission
+
+// String names all services before the reasons, which may be long; "" if there is none.
+func (all DrillOmissions) String() string {
+	var names, reasons []string
+	for _, o := range all {
+		names = append(names, o.Service)
+		reasons = append(reasons, o.Service+": "+o.Reason)
+	}
+	switch len(all) {
+	case 0:
+		return ""
+	case 1:
+		return "it left out " + reasons[0]
+	}
+	return fmt.Sprintf("it left out %s (%s)", strings.Join(names, ", "), strings.Join(reasons, "; "))
 }
 
 // String returns the result for people.

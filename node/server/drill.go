@@ -66,3 +66,16 @@ func (n *Server) obeyDrill(ctx context.Context, w http.ResponseWriter, order dri
 	_ = out.send(drill.Message{Report: &report})
 	return nil
 }
+
+// memoryUse returns the bytes that the largest instance of each service uses, as far as its node answers.
+func (n *Server) memoryUse(ctx context.Context, system string) map[string]int64 {
+	s := n.known.State()
+	readings, _ := rpc.OnEach(ctx, callUsage, n.present, presentNodes(s), struct{}{}, n.ownUsage).Split()
+	used := map[string]int64{}
+	for r := range s.SystemRefs(system) {
+		if bytes := readings[r.Node].Instances[r.Key].Used.Memory; bytes != nil {
+			used[r.Service] = max(used[r.Service], int64(*bytes))
+		}
+	}
+	return used
+}

@@ -135,7 +135,7 @@ func New(cfg Config) *Server {
 	n.alerts = n.newAlerter()
 	n.door = vaultDoor{fsm, nodes, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
-		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
+		Run: cfg.Agent.Drill, MemoryUse: n.memoryUse, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()
 	n.certificates, n.steering = n.newCertificates(), n.newSteering()
 	n.visitors, n.deploys.takenPorts = n.newVisitors(), n.takenPorts

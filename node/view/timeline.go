@@ -140,6 +140,9 @@ func drillEntry(service, remote string, d state.Drill) api.TimelineEntry {
 		RestoreSeconds: d.Restore.Seconds()}
 	e := api.TimelineEntry{At: d.At, Kind: api.TimelineDrill, Result: okUnless(d.Verdict != state.DrillPassed), Generation: d.Generation, Node: d.Node,
 		Remote: remote, Message: told.String()}
+	if d.LeftOut != "" {
+		e.Message += "; " + d.LeftOut
+	}
 	if d.Verdict == state.DrillUntried {
 		e.Result = api.TimelineUnknown
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
@@ -48,33 +47,55 @@ func NewMember(s *state.State, r state.InstanceSpec) Member {
 	return m
 }
 
-// compose makes the order for the subject as it was at the time of a backup.
+// compose finds the members of the subject's application as it was at the time of a backup.
 func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
-	a.order = NewOrder(a.then, subject.System)
-	a.order.Verify = a.verifyFor(subject).Words()
-	a.members, a.unconfined = plan.DrillMembers(a.then, subject)
-	for _, service := range a.unconfined {
-		a.notef("%s cannot be cut off from production, and was left out", service)
+	var services []string
+	if a.whole = a.cfg.Replica.State().Version >= state.ApplicationVersion; a.whole {
+		services = plan.ApplicationOf(a.then, subject.System, subject.Service)
 	}
-	for _, r := range a.members {
+	a.scope = plan.ScopeOfDrill(a.then, subject, services)
+	a.members = map[string]Member{}
+	incomplete := map[string]string{}
+	for _, r := range a.scope.Members() {
 		m, err := a.member(b, r)
-		if err != nil {
+		switch {
+		case err != nil && a.scope.IsOwn(r.Service):
 			return fmt.Errorf("%w: %w", errIncomplete, err)
+		case err != nil:
+			incomplete[r.Service] = fmt.Sprintf("%v: %v", errIncomplete, err)
+		case r.Managed && !m.Carried && m.Snapshot.ID == "":
+			a.scope.LeftOut[r.Service] = "the backup has no data of it, so it started empty"
 		}
-		a.order.Add(m)
+		a.members[r.Service] = m
 	}
-	if subject.Spec.Type == types.Volume {
-		a.order.AfterSubject = len(a.members) - 1 - slices.IndexFunc(a.members, func(r state.InstanceSpec) bool { return r.Key == subject.Key })
+	a.scope = a.scope.Without(incomplete)
+	return a.chooseMoment(b)
+}
+
+func (a *attempt) orderFor(scope plan.DrillScope) Order {
+	o := NewOrder(a.then, a.subject.System)
+	o.Whole = a.whole
+	members := scope.Members()
+	for i, r := range members {
+		m := a.members[r.Service]
+		if r.Managed {
+			m.Verifier = scope.Verifier(r.Service)
+		}
+		if r.Service == a.subject.Service {
+			o.AfterSubject = len(members) - 1 - i
+			o.Verify = m.Verify
+		}
+		o.Add(m)
 	}
-	snap := a.order.Subject().Snapshot
-	a.result.Generation, a.result.Taken = snap.Generation, snap.At
-	return a.chooseTarget(subject)
+	return o
 }
 
 // verifyFor returns today's command, unless the backup has another package: that may lack the program, or its tables.
 func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
-	now, then := a.cfg.Replica.State().Policy(r.System, r.Service).Verify, a.then.Policy(r.System, r.Service).Verify
-	if now == then || now == "" || r.Spec.Package == a.subject.Spec.Package {
+	s := a.cfg.Replica.State()
+	now := s.Policy(r.System, r.Service).Verify
+	then := a.then.Policy(r.System, r.Service).Verify
+	if today, _ := plan.DrillSubject(s, r.System, r.Service); now == then || now == "" || r.Spec.Package == today.Spec.Package {
 		return now
 	}
 	a.notef("the backup has an earlier package of %s, so the present verify command did not run", r.Service)
@@ -83,6 +104,12 @@ func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
 
 func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
 	m = NewMember(a.then, r)
+	m.After = append(a.scope.Prerequisites(r.Service), r.Guest)
+	m.Visits = a.then.Systems.At(r.System).Visits(r.Service)
+	isTested := r.Managed && a.scope.Verifier(r.Service) != ""
+	if isTested {
+		m.Verify = a.verifyFor(r).Words()
+	}
 	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(b.Packages, tree) }) {
 		return m, fmt.Errorf("it lacks a package of %s", r.Service)
 	}
@@ -90,10 +117,8 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 	case !r.Managed:
 	case len(b.SnapshotsOf(r.Carrier)) > 0:
 		m.Carried = true
-	case len(snaps) == 0:
-		a.notef("the backup has no data of %s, which started empty", r.Service)
-	default:
-		m.Snapshot = snapshotFor(snaps, r.Service == a.subject.Service)
+	case len(snaps) > 0:
+		m.Snapshot = snapshotFor(snaps, isTested)
 		if m.Keys = a.reader.SnapshotKeys(a.then, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
 			return m, fmt.Errorf("it lacks the key of the snapshots of %s", r.Service)
 		}
@@ -103,9 +128,9 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 }
 
 // snapshotFor chooses among a state's snapshots, the newest first. Like a recovery, it passes over imports that nobody
-// has restored. Only the subject gets a bad one, so that its drill fails.
-func snapshotFor(snaps []state.Snapshot, isSubject bool) state.Snapshot {
-	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() && (isSubject || !x.Bad()) })
+// has restored. Only a store that is tested gets a bad one, so that the drill fails.
+func snapshotFor(snaps []state.Snapshot, isTested bool) state.Snapshot {
+	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() && (isTested || !x.Bad()) })
 	return snaps[max(i, 0)]
 }
 

@@ -37,6 +37,7 @@ type Config struct {
 	Store        *snapshotstore.Store
 	ManagersKeys func(state.Cluster) ([][]byte, error)
 	Run          Runner
+	MemoryUse    func(ctx context.Context, system string) map[string]int64 // bytes in production, by service
 	Emit         func(api.Event)
 	Log          *slog.Logger
 }
@@ -214,8 +215,9 @@ func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
 		a.run(ctx)
 		err = ctx.Err()
 	}
+	var results []api.Drill
 	if err == nil {
-		err = d.record(ctx, req.subject.CustodyKey(), a.enter)
+		results, err = a.conclude(ctx)
 	}
 	if err != nil {
 		d.cfg.Log.Warn("recording a drill", "service", req.subject.Service, "err", err)
@@ -224,10 +226,14 @@ func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
 		}
 		return api.DrillEvent{Error: &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "See isonomia status."}}
 	}
-	result := a.describe()
-	d.cfg.Emit(api.Event{Kind: "drill-" + string(result.Verdict), System: result.System, Service: result.Service,
-		Message: strings.Join(append([]string{"the " + result.String()}, result.Notes...), "; ")})
-	return api.DrillEvent{Result: &result}
+	for _, result := range results {
+		said := append([]string{"the " + result.String()}, result.Notes...)
+		if len(result.LeftOut) > 0 {
+			said = slices.Insert(said, 1, result.LeftOut.String())
+		}
+		d.cfg.Emit(api.Event{Kind: "drill-" + string(result.Verdict), System: result.System, Service: result.Service, Message: strings.Join(said, "; ")})
+	}
+	return api.DrillEvent{Result: &results[0]}
 }
 
 func (d *Service) record(ctx context.Context, component string, change func(*state.Drills)) error {

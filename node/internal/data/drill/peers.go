@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
@@ -49,20 +50,23 @@ type ObjectsRequest struct {
 }
 
 // runOn has a node carry out the order. The error is one of the remote.
-func (a *attempt) runOn(ctx context.Context, node string, tell func(Message)) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.order.Timeout+lateness)
+func (a *attempt) runOn(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout+lateness)
 	defer cancel()
 	ctx, stop := a.whileUp(ctx, node)
 	defer stop()
-	l, err := a.lend(ctx, node)
+	l, err := a.lend(ctx, node, o)
 	a.lent.Store(l)
 	defer a.lent.Store(nil)
 	var r Report
 	if err == nil && node == a.cfg.Node {
-		r = a.Obey(ctx, node, a.order, tell)
+		r = a.Obey(ctx, node, o, tell)
 	} else if err == nil {
-		r, err = a.send(ctx, node, tell)
+		r, err = a.send(ctx, node, o, tell)
 	}
+	r.Faults = slices.DeleteFunc(r.Faults, func(f plan.DrillFault) bool { // a worker's word on other services counts for nothing
+		return !slices.ContainsFunc(o.Members, func(m Member) bool { return m.Spec.Service == f.Service })
+	})
 	switch {
 	case err != nil:
 		r = Report{Verdict: state.DrillUntried, Reason: cmp.Or(context.Cause(ctx), err).Error()}
@@ -74,13 +78,13 @@ func (a *attempt) runOn(ctx context.Context, node string, tell func(Message)) (R
 	return r, nil
 }
 
-func (a *attempt) lend(ctx context.Context, node string) (*loan, error) {
-	l := &loan{node: node, order: a.order, reader: a.reader}
+func (a *attempt) lend(ctx context.Context, node string, o Order) (*loan, error) {
+	l := &loan{node: node, order: o, reader: a.reader}
 	if a.cfg.Replica.State().Nodes.At(node).Server {
 		return l, nil
 	}
 	l.packages = map[snapshotstore.ID]struct{}{}
-	for _, tree := range a.order.Packages() {
+	for _, tree := range o.Packages() {
 		root, err := snapshotstore.ParseID(tree)
 		if err != nil {
 			return nil, err
@@ -94,8 +98,8 @@ func (a *attempt) lend(ctx context.Context, node string) (*loan, error) {
 	return l, nil
 }
 
-func (a *attempt) send(ctx context.Context, node string, tell func(Message)) (Report, error) {
-	resp, err := rpc.Open(ctx, CallRun, a.cfg.Peers, node, a.order)
+func (a *attempt) send(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
+	resp, err := rpc.Open(ctx, CallRun, a.cfg.Peers, node, o)
 	if err != nil {
 		return Report{}, err
 	}
@@ -112,12 +116,21 @@ func Follow(messages io.Reader, tell func(Message)) (Report, error) {
 			return Report{}, fmt.Errorf("the drill broke off: %w", err)
 		case m.Report == nil:
 			tell(m)
-		case len(m.Report.Amounts) > state.MaxAmounts || !slices.Contains([]state.DrillVerdict{state.DrillPassed, state.DrillFailed, state.DrillUntried}, m.Report.Verdict):
+		case !m.Report.isWellFormed():
 			return Report{}, errors.New("the drill's report is malformed")
 		default:
 			return *m.Report, nil
 		}
 	}
+}
+
+func (r Report) isWellFormed() bool {
+	for _, amounts := range r.OtherAmounts {
+		if len(amounts) > state.MaxAmounts {
+			return false
+		}
+	}
+	return len(r.Amounts) <= state.MaxAmounts && slices.Contains([]state.DrillVerdict{state.DrillPassed, state.DrillFailed, state.DrillUntried}, r.Verdict)
 }
 
 // Obey carries out the order of a leader on this node.

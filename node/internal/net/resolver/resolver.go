@@ -5,6 +5,7 @@ package resolver
 import (
 	"context"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,9 @@ const (
 
 // Resolver answers questions.
 type Resolver struct {
+	// OnUnknownHost, if set, is told the hosts whose address a resolver without upstreams is asked for in vain.
+	OnUnknownHost func(name string)
+
 	upstreams func() []string
 	zone      atomic.Pointer[zone]
 
@@ -93,6 +97,9 @@ func (r *Resolver) answer(system string, query *dns.Msg) *dns.Msg {
 		reply.Authoritative, reply.Answer = true, records
 		return reply
 	case r.upstreams == nil:
+		if r.OnUnknownHost != nil && q.Qtype == dns.TypeA {
+			r.OnUnknownHost(strings.TrimSuffix(q.Name, "."))
+		}
 		return replyTo(query, dns.RcodeNameError)
 	}
 	return nil
