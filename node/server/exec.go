@@ -23,7 +23,7 @@ const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
 func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
-	inst, err := runningInstance(n.known.State(), n.id.ID, req)
+	inst, err := instanceToEnter(n.known.State(), n.id.ID, req)
 	switch {
 	case err != nil:
 		return err
@@ -48,7 +48,7 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 
 // postCopy opens a session whose input or output is a tar archive.
 func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
-	inst, err := runningInstance(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
+	inst, err := instanceToEnter(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,9 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 		return err
 	}
 	n.tellSession(r, inst, req.User, "cp was run")
-	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return s.Instances.At(inst.Key).Phase == state.Active })
+	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool {
+		return isActive(s.Instances.At(inst.Key)) || isStartingProgram(s.Instances.At(inst.Key))
+	})
 	defer done()
 	return serveSession(ctx, w, nil, func(ctx context.Context, b process.Beside) (int, error) {
 		code, err := target.Copy(ctx, b, process.Copy{Path: req.Path, Name: cmp.Or(req.Top, filecopy.Contents), Upload: req.Upload})
@@ -88,8 +90,24 @@ func (n *Server) target(ctx context.Context, inst state.Instance, user string, w
 	return t, err
 }
 
-// runningInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
-func runningInstance(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
+func isActive(r state.Instance) bool { return r.Phase == state.Active }
+
+// isStartingProgram leaves the database types out, whose start may still replace their data.
+func isStartingProgram(r state.Instance) bool {
+	return r.Phase == state.Starting && types.Runs(r.Spec.Type) && !r.Job && !r.IsJob()
+}
+
+// instanceToEnter finds an active instance, or else one that is starting.
+func instanceToEnter(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
+	inst, err := findInstance(s, here, req, isActive)
+	if api.CodeOf(err) != api.CodeConflict {
+		return inst, err
+	}
+	return findInstance(s, here, req, isStartingProgram)
+}
+
+// findInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
+func findInstance(s *state.State, here string, req api.ExecRequest, fits func(state.Instance) bool) (state.Instance, error) {
 	system := systemOf(req.System)
 	node, err := deployed(s, system, []string{req.Service}, req.Node)
 	if err != nil {
@@ -98,7 +116,7 @@ func runningInstance(s *state.State, here string, req api.ExecRequest) (state.In
 	var found, inactive []state.Instance
 	for _, r := range s.ServiceInstances(system, req.Service) {
 		meant := (node == "" || r.Node == node) && (req.Index == nil || r.Index == *req.Index)
-		if meant && r.Phase == state.Active {
+		if meant && fits(r) {
 			found = append(found, r)
 		} else if meant {
 			inactive = append(inactive, r)

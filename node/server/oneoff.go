@@ -60,7 +60,7 @@ func holdsItsPlace(s *state.State, key string) bool {
 
 // oneOffOriginal finds the instance that a fresh one is modelled on: one that runs, or else one that is stopped, sleeps or fails.
 func oneOffOriginal(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
-	inst, err := runningInstance(s, here, req)
+	inst, err := findInstance(s, here, req, isActive)
 	if api.CodeOf(err) != api.CodeConflict {
 		return inst, err
 	}
