@@ -223,7 +223,7 @@ func instanceNote(in api.Instance, now time.Time) string {
 	if in.Reason != "" && !(in.Phase == api.PhaseActive && in.Health == api.HealthHealthy && !in.Obsolete) {
 		parts = append(parts, in.Reason)
 	}
-	if in.Phase == api.PhaseStarting && in.StartWarning != "" {
+	if isStillStarting(in) && in.StartWarning != "" {
 		parts = append(parts, in.StartWarning)
 	}
 	if in.Attempts > 1 && in.Phase != api.PhaseActive && !strings.Contains(in.Reason, "attempt") {

@@ -6,13 +6,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+func isStillStarting(in api.Instance) bool {
+	return in.Phase == api.PhaseStarting || in.StartIncomplete
+}
+
 // startWarnings returns a line for each warning that was not shown yet, such as that a new version answers with errors.
 // Until the deployment has settled, only instances that are starting count.
 func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
 		key := in.Service + " " + in.StartWarning
-		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && in.Phase != api.PhaseStarting {
+		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && !isStillStarting(in) {
 			continue
 		}
 		if told[in.Service] = true; !w.warned[key] {

@@ -50,6 +50,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/warm":              {denied, `["default","theirs","process"]`},
 		"/ahead":             {denied, service},
 		"/cut":               {denied, service},
+		"/progress":          {denied, service},
 		"/visit":             {denied, service},
 		"/lock":              {denied, service},
 	}

@@ -45,7 +45,40 @@ service "web" {
   state {}
 }`}, map[string]string{"image.tar": filepath.Join(dir, "image.tar")}), "--no-wait"))
 	awaitOutput(t, n, "It may be migrating data", "status")
-	says(t, cli(t, n, "exec", "web", "--", "true"), ExitFailed, "web is still starting")
-	deployed(t, n.Exec(t.Context(), "/usr/bin/find", dataDir+"/state/default/web", "-name", "begun", "-exec", "/bin/mv", "{}", "{}.ended", ";"))
+	deployed(t, cli(t, n, "exec", "web", "--", "touch", "/data/begun.ended"))
 	awaitOutput(t, n, "active", "status")
+}
+
+func TestReadinessWithoutACheck_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	n, dir := real(t, 1, WithoutInvariants()).Node(0), t.TempDir()
+	makeImage(t, isolationImage, dir)
+	version := func(script string) string {
+		return writeModel(t, map[string]string{"services.hcl": `
+service "git" {
+  type      = "image"
+  image     = "./image.tar"
+  isolation = "container"
+  port "ssh" { to = 22 }
+  port "http" { to = 3000 }
+  port "debug" { to = 9229 }
+  run {
+    command        = ["trap exit TERM; ` + script + `; sleep 9999 & wait"]
+    start_deadline = "5s"
+  }
+  update { steady = "1s" }
+  state {}
+}`}, map[string]string{"image.tar": filepath.Join(dir, "image.tar")})
+	}
+	const both = "httpd -p 22; httpd -p 3000"
+	says(t, n.DeployDir(version(both)), ExitDone, "it does not listen on port 9229")
+
+	const onlyLogs = "httpd -p 22; while sleep 0.2; do echo waiting >> /data/git.log; done"
+	says(t, n.DeployDir(version(onlyLogs)), ExitRolledBack, "it does not listen on port 3000, as the version before did")
+
+	const migrates = "until test -e /data/enough; do echo row >> /data/rows; sleep 0.2; done; "
+	deployed(t, n.DeployDir(version(migrates+both), "--no-wait"))
+	awaitOutput(t, n, "it is working on its data", "status")
+	deployed(t, cli(t, n, "exec", "git", "--", "touch", "/data/enough"))
+	awaitOutput(t, n, "it does not listen on port 9229", "status")
 }

@@ -141,7 +141,9 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 	if !ok || in.Spec.Launch.Supervision.NoImageHealth {
 		return nil
 	}
-	for pause := firstProbe; ctx.Err() == nil; pause = min(2*pause, probeAtMost) {
+	began := time.Now()
+	deadline := min(in.Spec.ReadyWithin(), answerWithin)
+	for pause := firstProbe; ctx.Err() == nil; pause = min(2*pause, max(knockAtMost, min(time.Since(began)/10, probeAtMost))) {
 		attempts, err := m.attempts(ctx, in)
 		if err != nil {
 			return err
@@ -151,7 +153,7 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 			return m.ended(ctx, in, id)
 		case takesClients(ctx, in, server, attempts[i].PID):
 			return nil
-		case attempts[i].Age > min(in.Spec.ReadyWithin(), answerWithin):
+		case attempts[i].Age > deadline && overtime(ctx, attempts[i].Age, deadline) <= 0 && ctx.Err() == nil:
 			m.log.Warn("a database does not answer, and counts as ready", "service", in.Service)
 			return nil
 		}

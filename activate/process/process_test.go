@@ -157,6 +157,22 @@ func TestNotReadyInTime(t *testing.T) {
 	}
 }
 
+func TestOvertimeIsAskedForUntilThereIsNone(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	in := r.server("serve")
+	in.Spec.Health = &activate.Health{HTTP: "/", Timeout: 100 * time.Millisecond}
+	in.Spec.StartDeadline = 100 * time.Millisecond
+	left := 3
+	ctx := WithAdvice(t.Context(), Advice{Overtime: func(context.Context, time.Duration, time.Duration) time.Duration {
+		left--
+		return time.Duration(left) * time.Millisecond
+	}})
+	if err := r.Start(ctx, in); !errors.As(err, new(*activate.NotReadyError)) || left != 0 {
+		t.Errorf("got %v with %d answers left", err, left)
+	}
+}
+
 func TestExitBeforeReady(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -16,6 +16,8 @@ const (
 	aliveFor    = time.Second           // a program without ports, health check or notification is ready after this time, or after Steady
 	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each is a quarter longer than the last, so readiness is seen soon
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
+	// knockAtMost is the longest pause while no port is open. Such a probe costs the program nothing, and clients may be waiting.
+	knockAtMost = 50 * time.Millisecond
 	// probeGap is the least pause for each start that is being probed. Many starts at once are slow, and need the processors themselves.
 	probeGap = 3 * time.Millisecond
 	// lastPortWithin is how long a container is given to open all its ports. Then one is enough: Compose files also list those of debuggers.
@@ -33,6 +35,7 @@ type readiness struct {
 	alive   time.Duration // how long it must run if nothing else decides
 
 	container, image bool
+	optional         bool // the probe can only shorten the time alive
 
 	pid  int   // of the instance's main process
 	well bool  // the probe has succeeded
@@ -61,6 +64,24 @@ func newReadiness(in activate.Instance) (*readiness, error) {
 	return r, nil
 }
 
+// follow makes a program without a health check ready as soon as the advice says that it serves.
+func (r *readiness) follow(advice Advice) {
+	if advice.Serves == nil || r.health || r.notify {
+		return
+	}
+	usual := r.probe
+	r.optional = usual == nil
+	r.probe = func(ctx context.Context, pid int) error {
+		switch {
+		case advice.Serves(pid):
+			return nil
+		case usual == nil:
+			return errors.New("its ports are not open")
+		}
+		return usual(ctx, pid)
+	}
+}
+
 // is reports whether the start is ready.
 func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 	switch {
@@ -70,6 +91,8 @@ func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 		return true
 	case r.awaitsReady(st):
 		return false
+	case r.optional:
+		return r.well || age >= r.alive
 	case r.probe != nil: // a delegate that is ready and has no port open may be a temporary server
 		return r.well || errors.As(r.last, &partlyOpenError{}) && (st.Delegate.Ready || r.container && age >= lastPortWithin)
 	default:
@@ -137,6 +160,13 @@ func (r *readiness) probeUntilWell(ctx context.Context, least func() time.Durati
 		}
 		if err == nil {
 			return
+		}
+		switch {
+		case r.health:
+		case !errors.As(err, &partlyOpenError{}):
+			wait = min(wait, knockAtMost)
+		case r.container: // its open ports are called each time, but only until lastPortWithin
+			wait = min(wait, 2*knockAtMost)
 		}
 		select {
 		case <-time.After(max(wait, least())):

@@ -183,6 +183,7 @@ func explain(err error, root *confine.Root) error {
 func (m *Module) await(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	began := time.Now().Add(-st.Age)
 	ready.pid, ready.probe = st.PID, onceListening(in, ready.probe)
+	ready.follow(adviceIn(ctx))
 	waiting, cancel := context.WithCancel(ctx)
 	late := time.NewTimer(max(in.Spec.ReadyWithin()-st.Age, ready.timeout))
 	defer late.Stop()
@@ -205,6 +206,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	}
 	alive := time.NewTimer(ready.alive - st.Age)
 	defer alive.Stop()
+	var granted chan time.Duration // nil unless overtime is being asked for, which may take a while
 	for {
 		if st.State != keeper.Running && st.State != keeper.Armed { // Armed is older than the launch
 			return m.ended(ctx, in, st.ID)
@@ -235,6 +237,21 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 		case <-late.C:
 			if ready.isAtLast(st) {
 				return nil
+			}
+			if granted == nil {
+				answer := make(chan time.Duration, 1)
+				helpers.Go(func() { answer <- overtime(waiting, time.Since(began), in.Spec.ReadyWithin()) })
+				granted = answer
+			}
+		case more := <-granted:
+			granted = nil
+			if more = max(more, until-time.Since(began)); more > 0 {
+				until = time.Since(began) + more
+				late.Reset(more)
+				continue
+			}
+			if ctx.Err() != nil { // the answer was cut short
+				return context.Cause(ctx)
 			}
 			cancel()
 			return m.late(ctx, in, ready, st)

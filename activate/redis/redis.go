@@ -321,13 +321,18 @@ func (m *Module) endOthers(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// loaded waits until the server answers: it accepts connections while it loads.
+// loaded waits until the server answers: it accepts connections while it loads. The deadline counts from its last progress.
 func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) error {
 	end := time.Now().Add(in.Spec.ReadyWithin())
+	var read string
 	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		err := ready(ctx, addr, in)
 		if err == nil {
 			return nil
+		}
+		if now := bytesLoaded(ctx, addr, in); now != "" && now != read {
+			read = now
+			end = time.Now().Add(in.Spec.ReadyWithin())
 		}
 		if time.Now().After(end) {
 			p, perr := program(in)
@@ -339,6 +344,17 @@ func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) 
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// bytesLoaded returns how far the server has read its files; "" if it is not loading, or does not say.
+func bytesLoaded(ctx context.Context, addr string, in activate.Instance) string {
+	c, err := dial(ctx, addr, in)
+	if err != nil {
+		return ""
+	}
+	defer c.close()
+	info, _ := c.persistence()
+	return info["loading_loaded_bytes"]
 }
 
 // ready returns nil once the server answers and, if the package asks for one, writes its append-only file.

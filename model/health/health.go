@@ -189,6 +189,8 @@ type Instance struct {
 	Started   time.Time
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string
+	// Progressing says that its start takes long because of work on data.
+	Progressing bool
 }
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.

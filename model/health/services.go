@@ -30,6 +30,9 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 	var lastChange time.Time
 	for r := range e.s.SystemRefs(system) {
 		services[r.Service] = true
+		if e.seen.Instances[r.Key].Progressing {
+			lastChange = e.seen.Now
+		}
 		if r.At.After(lastChange) && !r.Slept {
 			lastChange = r.At
 		}

@@ -69,7 +69,8 @@ const (
 // Answer is the result of a visit.
 type Answer struct {
 	Reception Reception `json:"reception,omitempty"`
-	Text      string    `json:"text,omitempty"` // the status, or what went wrong
+	Text      string    `json:"text,omitempty"`  // the status, or what went wrong
+	Ports     *Ports    `json:"ports,omitempty"` // if the visit asked for them
 }
 
 // Statuses by which HTTP servers refuse a request that is odd. Scanners cause them on sound sites.
@@ -156,7 +157,7 @@ func AnswerByRequests(r state.Instance, periods []Tally) Answer {
 	if r.OnDemand != nil || last.Requests < minFailures || last.Failed+last.Unanswered > 0 {
 		return Answer{}
 	}
-	return Answer{Served, fmt.Sprintf("no error in its last %d requests", last.Requests)}
+	return Answer{Reception: Served, Text: fmt.Sprintf("no error in its last %d requests", last.Requests)}
 }
 
 // TrialAges returns the ages that divide the requests to a service: those that the instance on trial has had, those just before,

@@ -26,7 +26,7 @@ func (a *Agent) findBaseline(ctx context.Context, s *state.State, r state.Instan
 		}
 		return answer
 	}
-	if a.cfg.Tally == nil {
+	if a.cfg.Tally == nil || v.Port == everyPort {
 		return health.Answer{}
 	}
 	q := health.TallyQuery{System: r.System, Service: r.Service, Ages: health.AgesBefore(intentTime(s, r.System), time.Now())}

@@ -50,11 +50,14 @@ func (b baseline) isOver(s *state.State) bool {
 // worse is the failure of an instance that serves worse than its predecessor. No further try follows it.
 type worse struct{ error }
 
+func (w worse) Unwrap() error { return w.error }
+
 // recordBaselines visits the predecessor while it still runs: it may have to stop first.
 func (a *Agent) recordBaselines(ctx context.Context, s *state.State, r state.Instance) error {
 	for _, v := range health.Compared(s, r) {
 		a.baseline(ctx, s, r, v)
 	}
+	a.portsBefore(ctx, s, r)
 	return nil
 }
 
@@ -97,9 +100,15 @@ func (a *Agent) HandleVisit(ctx context.Context, q rpc.VisitRequest) (health.Ans
 	defer cancel()
 	s := a.cfg.Replica.State()
 	old := s.Instances.At(q.Instance)
+	if old.Node != a.cfg.Node || old.System != q.System || old.Service != q.Service {
+		return health.Answer{}, nil
+	}
+	if q.Port == everyPort {
+		return a.instances.survey(ctx, old), nil
+	}
 	v, published := s.Systems.At(q.System).VisitOf(q.Service, q.Port)
 	_, hasPort := old.Spec.Ports[q.Port]
-	if !published || !hasPort || old.Node != a.cfg.Node || old.System != q.System || old.Service != q.Service {
+	if !published || !hasPort {
 		return health.Answer{}, nil
 	}
 	return a.instances.visit(ctx, s, old, v, q.Request), nil
@@ -152,13 +161,18 @@ func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instan
 
 func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.Instance, v state.Visit, before health.Answer) health.Verdict {
 	began := time.Now()
+	work, stop := a.instances.watchProgress(ctx, r)
+	defer stop()
 	timeout := max(health.JudgeVisit(r, v, health.Answer{Reception: health.Silent}, before).Patience, health.WarningPatience)
 	for {
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		answer := a.instances.visit(limited, s, r, v, health.GetsRequest(r, v))
 		cancel()
 		verdict := health.JudgeVisit(r, v, answer, before)
-		if time.Since(began) < verdict.Patience && ctx.Err() == nil {
+		age := time.Since(began)
+		mayBeMigrating := verdict.Fails && answer.Reception != health.Erring
+		hasTime := age < verdict.Patience || mayBeMigrating && work.overtime(ctx, age, verdict.Patience) > 0
+		if hasTime && ctx.Err() == nil {
 			wait.For(ctx, visitPause)
 			continue
 		}
@@ -196,6 +210,13 @@ func (c *comparisons) tellWarnings(all map[string]Observation) {
 
 // prove ends the trial of an instance that has been well.
 func (a *Agent) prove(ctx context.Context, s *state.State, r state.Instance) {
+	if err := a.awaitLastPorts(ctx, s, r); errors.As(err, &worse{}) && ctx.Err() == nil {
+		a.giveUp(ctx, s, r, err.Error())
+		return
+	} else if err != nil { // the next turn sees what has become of it
+		wait.For(ctx, portPause)
+		return
+	}
 	if why := a.failingRequests(ctx, s, r); why != "" {
 		a.giveUp(ctx, s, r, why)
 		return

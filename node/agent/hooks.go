@@ -47,7 +47,7 @@ func (a *Agent) startHooks() []hook {
 		{"convert", a.convert},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
-		{"start", a.instances.start},
+		{"start", a.startAdvised},
 	}
 }
 

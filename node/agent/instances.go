@@ -41,7 +41,7 @@ type instances struct {
 	lastActive memo.Last[state.Table[state.Instance], []string]
 	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
-	warnings   sync.Map    // texts by startWarning
+	warnings   sync.Map    // a text or a liveWarning, by startWarning
 	incomplete sync.Map    // incompleteLoad by custody key
 
 	owners wait.Coalesced[map[int][]stateName] // shares one scan of the state directories among concurrent preparations

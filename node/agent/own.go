@@ -202,7 +202,7 @@ func (o *own) cancelObsolete(s *state.State) {
 	defer o.mu.Unlock()
 	for key, r := range o.running {
 		switch r.kind {
-		case reconcile.StepStart, reconcile.StepRepair, reconcile.StepReload, reconcile.StepRestore, reconcile.StepPrepare:
+		case reconcile.StepStart, reconcile.StepRepair, reconcile.StepReload, reconcile.StepRestore, reconcile.StepPrepare, reconcile.StepProve:
 		default:
 			continue
 		}
@@ -419,6 +419,10 @@ type Observation struct {
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 	// StartWarning is what was wrong with the visit at its start.
 	StartWarning string `json:"start_warning,omitempty"`
+	// StartIncomplete says that the warning still holds.
+	StartIncomplete bool `json:"start_incomplete,omitempty"`
+	// Progressing says that its start takes long because of work on data.
+	Progressing bool `json:"progressing,omitempty"`
 	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
 	Lags *health.Lags `json:"lags,omitempty"`
 }

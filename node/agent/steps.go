@@ -103,7 +103,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 
 // startClaimed starts what was claimed and reports it active. A failure is counted; Next decides whether to try again.
 func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instance) {
-	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await serving", a.awaitServing}), s, r); err != nil && !isOver(r, err) {
+	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await ports", a.awaitFirstPorts}, hook{"await serving", a.awaitServing}), s, r); err != nil && !isOver(r, err) {
 		a.startFailed(ctx, r, err)
 		return
 	}

@@ -105,6 +105,8 @@ type Instance struct {
 	Run *Run `json:"run,omitempty"`
 	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
 	StartWarning string `json:"start_warning,omitempty"`
+	// StartIncomplete says that the warning still holds: a port is closed, a check fails, or data are being worked on.
+	StartIncomplete bool `json:"start_incomplete,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.

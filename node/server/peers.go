@@ -63,6 +63,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(rpc.Meet, n.cfg.Agent.HandleMeet),
 		rpc.ServeEncoded(rpc.Lock, n.cfg.Agent.Locks.Handle),
 		rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
+		rpc.Serve(rpc.Progress, n.cfg.Agent.HandleProgress),
 		rpc.ServeEncoded(rpc.Warm, n.cfg.Agent.HandleWarm),
 		rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
 		rpc.Serve(rpc.Promise, n.handlePromise),

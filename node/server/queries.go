@@ -131,8 +131,9 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 // nextLook returns when a watch looks again although State is the same; zero: never. Only its node knows why an instance
 // is slow to start.
 func nextLook(s *state.State, system string) time.Time {
-	const every = 10 * time.Second
-	if s.HasInstanceIn(system, state.Starting, func(state.Instance) bool { return true }) {
+	const every = 5 * time.Second
+	starts := s.HasInstanceIn(system, state.Starting, func(state.Instance) bool { return true })
+	if starts || s.HasInstanceIn(system, state.Active, func(r state.Instance) bool { return r.Trial }) {
 		return time.Now().Add(every)
 	}
 	return time.Time{}

@@ -75,8 +75,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Health = "degraded"
 	}
 	i.Restarts, i.StoppedBy = o.Restarts, r.Halted
-	if o.StartWarning != "" && isOfNewestIntent(s, r) {
+	if o.StartWarning != "" && (o.Progressing || isOfNewestIntent(s, r)) {
 		i.StartWarning = o.StartWarning
+		i.StartIncomplete = o.StartIncomplete
 	}
 	if i.Health == "healthy" && r.Phase == state.Active || r.Halted != "" {
 		i.Attempts = 0 // earlier attempts no longer matter

@@ -57,6 +57,8 @@ var (
 	Lock = Call[LockRequest, None]{Pattern: "POST /lock", From: Holders, Idempotent: true}
 	// Visit has a node ask one of its instances as the ingress would.
 	Visit = Call[VisitRequest, health.Answer]{Pattern: "POST /visit", From: Holders, Idempotent: true, Timeout: 10 * time.Second}
+	// Progress asks whether a node works on data for a service that is starting.
+	Progress = Call[ProgressRequest, ProgressAnswer]{Pattern: "POST /progress", From: Holders, Idempotent: true, Timeout: 30 * time.Second}
 	// Warm asks for a copy of the state of a running service.
 	Warm = Call[WarmRequest, WarmCopy]{Pattern: "POST /warm", From: Holders}
 	// Logins has the node of a database make the logins that State lists.
@@ -87,6 +89,22 @@ type VisitRequest struct {
 	Instance string `json:"instance"`
 	Port     string `json:"port"`
 	Request  bool   `json:"request,omitempty"`
+}
+
+// ProgressRequest is about the other services of a system that are starting too, or listen on one of Ports.
+type ProgressRequest struct {
+	System  string        `json:"system"`
+	Service string        `json:"service"`
+	Ports   []int         `json:"ports,omitempty"` // to which Service has connections
+	Within  time.Duration `json:"within_ns"`
+}
+
+func (q ProgressRequest) service() (system, service string) { return q.System, q.Service }
+
+// ProgressAnswer names one whose data have changed within that time, if there is any.
+type ProgressAnswer struct {
+	Service string        `json:"service,omitempty"`
+	Idle    time.Duration `json:"idle_ns,omitempty"` // since the change
 }
 
 // WarmRequest is a system, a service and a container.

@@ -1,0 +1,50 @@
+package process
+
+import (
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+)
+
+// Advice is what the caller of Start knows beyond the instance. Each function may be nil.
+type Advice struct {
+	// Serves reports whether a program without a health check has all ports open that it is going to open.
+	Serves func(pid int) bool
+	// Overtime returns how much longer a start may take that has missed its deadline. It is asked again after that time.
+	Overtime func(ctx context.Context, age, deadline time.Duration) time.Duration
+}
+
+type adviceKey struct{}
+
+// WithAdvice returns a context in which a start follows the advice.
+func WithAdvice(ctx context.Context, a Advice) context.Context {
+	return context.WithValue(ctx, adviceKey{}, a)
+}
+
+func adviceIn(ctx context.Context) Advice {
+	a, _ := ctx.Value(adviceKey{}).(Advice)
+	return a
+}
+
+func overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
+	if ask := adviceIn(ctx).Overtime; ask != nil {
+		return ask(ctx, age, deadline)
+	}
+	return 0
+}
+
+// MainProcess returns the pid and the age of an instance's program, or activate.ErrNotRunning.
+func (m *Module) MainProcess(ctx context.Context, instance string) (pid int, age time.Duration, err error) {
+	attempts, err := m.attempts(ctx, activate.Instance{ID: instance})
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, st := range attempts {
+		if st.State == keeper.Running && st.PID != 0 {
+			return st.PID, st.Age, nil
+		}
+	}
+	return 0, 0, activate.ErrNotRunning
+}

@@ -1,0 +1,219 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/startup"
+)
+
+// This file gives more time to a start that makes progress with data: see health.StartLimit.
+
+const sampleEvery = time.Second
+
+// startAdvised is instances.start, with what the agent knows of the predecessor's ports and of the program's progress.
+func (a *Agent) startAdvised(ctx context.Context, s *state.State, r state.Instance) error {
+	work, stop := a.instances.watchProgress(ctx, r)
+	defer stop()
+	advice := process.Advice{Overtime: work.overtime}
+	if r.IsJob() { // its deadline limits the run
+		advice.Overtime = nil
+	}
+	before := a.portsBefore(ctx, s, r)
+	if r.Trial && before.Listens() {
+		advice.Serves = func(pid int) bool { return a.instances.portsOf(r, pid).ServesAs(before) }
+	}
+	err := a.instances.start(process.WithAdvice(ctx, advice), s, r)
+	if late := new(activate.NotReadyError); errors.As(err, &late) {
+		late.Last += work.outcome()
+		lacksFormerPort := before.Listens() && a.instances.healthOf(&r.InstanceSpec) == nil
+		if lacksFormerPort || work.isAtLimit && reconcile.Deployed(s, r) { // each further try would keep the service down as long again
+			return worse{err}
+		}
+	}
+	return err
+}
+
+// progress watches one instance during one wait. Its methods are not called concurrently.
+type progress struct {
+	instances *instances
+	of        state.Instance
+	work      startup.Work
+
+	granted   time.Duration // the age that the start may reach
+	isTold    bool          // people know that it gets more time
+	isAtLimit bool
+}
+
+func (i *instances) watchProgress(ctx context.Context, r state.Instance) (p *progress, stop func()) {
+	p = &progress{instances: i, of: r}
+	ctx, cancel := context.WithCancel(ctx)
+	var sampler sync.WaitGroup
+	sampler.Go(func() {
+		for wait.For(ctx, sampleEvery); ctx.Err() == nil; wait.For(ctx, sampleEvery) {
+			p.sample()
+		}
+	})
+	return p, func() {
+		cancel()
+		sampler.Wait()
+		i.warnings.Delete(startWarning{r.Key, aboutProgress})
+	}
+}
+
+func (p *progress) sample() {
+	if pid := p.instances.own.pid(p.of.Key); pid != 0 {
+		p.work.Sample(pid)
+	}
+}
+
+// overtime implements process.Advice.
+func (p *progress) overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
+	if age < p.granted {
+		return p.granted - age
+	}
+	i, limit := p.instances, health.StartLimit(p.of.InstanceSpec, deadline)
+	if p.isAtLimit = age >= limit; p.isAtLimit {
+		return 0
+	}
+	asked := time.Now()
+	p.sample()
+	what := "it is working on its data"
+	idle := asked.Sub(p.work.LastProgress(ctx, i.dataDirs(i.cfg.Replica.State(), p.of)))
+	if idle >= deadline {
+		other := i.progressElsewhere(ctx, p.of, deadline)
+		if other.Service == "" {
+			return 0
+		}
+		what = fmt.Sprintf("it may be waiting for %.100s, whose data are changing", other.Service)
+		idle = other.Idle
+	}
+	p.granted = min(age-max(idle, 0)+deadline, limit)
+	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // most programs write something as they begin
+		p.tell(fmt.Sprintf("%s, so its start may take longer than %v. It fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
+	}
+	return p.granted - age
+}
+
+func (p *progress) tell(text string) {
+	p.instances.warnings.Store(startWarning{p.of.Key, aboutProgress}, text)
+	if !p.isTold {
+		p.instances.cfg.emit("warning", p.of.InstanceSpec, "%s", text)
+	}
+	p.isTold = true
+}
+
+// outcome returns what the reason of a failure should add.
+func (p *progress) outcome() string {
+	switch {
+	case !p.isTold:
+		return ""
+	case p.isAtLimit:
+		return fmt.Sprintf("; work on data extended its start to the limit of %v", p.granted.Round(time.Second))
+	}
+	return fmt.Sprintf("; work on data extended its start to %v, and has stopped", p.granted.Round(time.Second))
+}
+
+// dataDirs returns where a local instance keeps data.
+func (i *instances) dataDirs(s *state.State, r state.Instance) (dirs []startup.Dir) {
+	var ofOthers []string
+	for o := range s.SystemRefs(r.System) {
+		if o.Node == r.Node && o.Key != r.Key && i.own.pid(o.Key) != 0 {
+			ofOthers = append(ofOthers, i.writablePaths(s, *o)...)
+		}
+	}
+	for _, path := range i.writablePaths(s, r) {
+		isOfNode := slices.Contains(r.Spec.Launch.Writes(), path)
+		dirs = append(dirs, startup.Dir{Path: path, Shared: isOfNode || slices.Contains(ofOthers, path)})
+	}
+	return dirs
+}
+
+func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
+	paths := []string{i.dir.stateOf(r.InstanceSpec)}
+	for _, name := range filesOf(s, r)[1:] {
+		mounts := slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared != name.service })
+		hasData := func(b state.Bind) bool { return !b.ReadOnly && !health.IsLogDirectory(b.At) }
+		if len(mounts) == 0 || slices.ContainsFunc(mounts, hasData) {
+			paths = append(paths, i.dir.state(name.system, name.service))
+		}
+	}
+	for _, mount := range r.Spec.Launch.Writes() {
+		if filepath.IsAbs(mount) && !health.IsLogDirectory(mount) {
+			paths = append(paths, mount)
+		}
+	}
+	return paths
+}
+
+// progressElsewhere looks for a service that works for a container, as a database does in a migration. Compose files need
+// not name their dependencies, so all nodes of the system are asked.
+func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, within time.Duration) rpc.ProgressAnswer {
+	pid := i.own.pid(r.Key)
+	if pid == 0 || !r.Spec.Launch.Container.Enabled || !i.portsOf(r, pid).MayBeMigrating() {
+		return rpc.ProgressAnswer{}
+	}
+	q := rpc.ProgressRequest{System: r.System, Service: r.Service, Ports: startup.PeerPorts(pid), Within: within}
+	answer := i.progressFor(ctx, q)
+	s, asked := i.cfg.Replica.State(), map[string]bool{r.Node: true}
+	for o := range s.SystemRefs(r.System) {
+		if answer.Service != "" || asked[o.Node] || s.Nodes.At(o.Node).Down {
+			continue
+		}
+		asked[o.Node] = true
+		var err error
+		if answer, err = rpc.Ask(ctx, rpc.Progress, i.cfg.Peers, o.Node, q); err != nil && ctx.Err() == nil {
+			i.cfg.Log.Warn("asking for the progress of a start", "service", r.Service, "node", s.NodeName(o.Node), "err", err)
+		}
+	}
+	return answer
+}
+
+// HandleProgress answers rpc.Progress.
+func (a *Agent) HandleProgress(ctx context.Context, q rpc.ProgressRequest) (rpc.ProgressAnswer, error) {
+	return a.instances.progressFor(ctx, q), nil
+}
+
+func (i *instances) progressFor(ctx context.Context, q rpc.ProgressRequest) rpc.ProgressAnswer {
+	s := i.cfg.Replica.State()
+	for o := range s.SystemRefs(q.System) {
+		pid := i.own.pid(o.Key)
+		if pid == 0 || o.Service == q.Service || o.IsJob() {
+			continue
+		}
+		if mayBeAwaited := i.own.isStarting(o.Key) || listensOnAny(*o, pid, q.Ports); !mayBeAwaited {
+			continue
+		}
+		var dirs []startup.Dir
+		for _, path := range i.writablePaths(s, *o) {
+			dirs = append(dirs, startup.Dir{Path: path})
+		}
+		if idle := time.Since(new(startup.Work).LastProgress(ctx, dirs)); idle < q.Within {
+			return rpc.ProgressAnswer{Service: o.Service, Idle: idle}
+		}
+	}
+	return rpc.ProgressAnswer{}
+}
+
+func listensOnAny(r state.Instance, pid int, ports []int) bool {
+	own := slices.AppendSeq(declaredPorts(r), maps.Values(r.Spec.Ports))
+	if r.Spec.Launch.Container.Enabled && !r.Replicates {
+		for _, port := range startup.Listeners(pid).Open {
+			own = append(own, port.Number)
+		}
+	}
+	return slices.ContainsFunc(own, func(n int) bool { return slices.Contains(ports, n) })
+}

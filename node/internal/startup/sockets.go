@@ -1,0 +1,63 @@
+// Package startup observes a program that is starting: where it listens, and whether it gets on with its data. Package
+// model/health decides what follows.
+package startup
+
+import (
+	"fmt"
+	"iter"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/health"
+)
+
+// sockets yields the "tcp" or "udp" sockets in the network of a process, each with the port of its peer, or 0.
+func sockets(pid int, protocol string) iter.Seq2[activate.Socket, int] {
+	return func(yield func(activate.Socket, int) bool) {
+		for _, table := range []string{protocol, protocol + "6"} {
+			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table)) // a process that has ended has none
+			for line := range strings.Lines(string(text)) {
+				s, ok := activate.ParseSocket(line)
+				if !ok {
+					continue
+				}
+				_, digits, _ := strings.Cut(strings.Fields(line)[2], ":")
+				if peer, err := strconv.ParseUint(digits, 16, 16); err == nil && !yield(s, int(peer)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Listeners returns the ports that are bound in the network of a process.
+func Listeners(pid int) (ports health.Ports) {
+	for _, protocol := range []string{"tcp", "udp"} {
+		for s, peer := range sockets(pid, protocol) {
+			list := &ports.Open
+			if s.Local.Addr().IsLoopback() {
+				list = &ports.Loopback
+			}
+			port := health.Port{Number: int(s.Local.Port()), UDP: protocol == "udp"}
+			if peer == 0 && !slices.Contains(*list, port) {
+				*list = append(*list, port)
+			}
+		}
+	}
+	slices.SortStableFunc(ports.Open, func(a, b health.Port) int { return a.Number - b.Number })
+	return ports
+}
+
+// PeerPorts returns the far ports of the TCP connections in the network of a process, also of those that it has just closed.
+func PeerPorts(pid int) (ports []int) {
+	for _, peer := range sockets(pid, "tcp") {
+		if peer != 0 {
+			ports = append(ports, peer)
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
