@@ -34,6 +34,19 @@ type StateOptions struct {
 	// Over is an earlier outline of the directory, whose chunks are stored elsewhere. PutState stores only the others, and
 	// those that it could not lend.
 	Over *Outline
+	// JustPut tells CaptureState that PutState has just seen the chunks of unchanged files in the store. Only Finish then
+	// looks them up, and fails if one is gone.
+	JustPut bool
+	// Visit is that of directory.ScanOptions. SendState does not call it.
+	Visit func(directory.Visited) error
+}
+
+// elsewhere tells the chunks that need not be stored. It is nil if there are none.
+func (o StateOptions) elsewhere() func(ID) bool {
+	if o.Over == nil {
+		return nil
+	}
+	return o.Over.covers
 }
 
 // StateInfo describes a snapshot.
@@ -59,10 +72,7 @@ type StateInfo struct {
 // Files that are unchanged according to the scan cache are not read. A file that changed less than two seconds before
 // the scan is not cached.
 func (s *Store) PutState(ctx context.Context, dir string, opts StateOptions) (StateInfo, error) {
-	if opts.Over != nil {
-		return s.putStateWithout(ctx, dir, opts, opts.Over.covers)
-	}
-	return s.putStateWithout(ctx, dir, opts, nil)
+	return s.putStateWithout(ctx, dir, opts, opts.elsewhere())
 }
 
 // putStateWithout does not store the chunks that are elsewhere, which may be nil.
@@ -82,12 +92,53 @@ func (s *Store) putStateWithout(ctx context.Context, dir string, opts StateOptio
 	return info, nil
 }
 
-func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, elsewhere func(ID) bool) (info StateInfo, err error) {
+// statePut is a snapshot of a directory on its way into the store.
+type statePut struct {
+	s       *Store
+	opts    StateOptions
+	key     *tree.Key
+	objects *tree.Writer
+	scan    directory.ScanOptions // without a cache
+	stored  atomic.Uint64
+}
+
+func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere func(ID) bool) (*statePut, error) {
 	by, err := s.keys.sealer(opts.Key)
 	if err != nil {
-		return info, err
+		return nil, err
 	}
 	key, err := s.keys.naming(by)
+	if err != nil {
+		return nil, err
+	}
+	p := &statePut{s: s, opts: opts, key: key}
+	p.objects = s.snapshotWriter(key, by, &p.stored)
+	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
+		Visit: opts.Visit, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
+	if elsewhere != nil {
+		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
+		p.scan.HasChunk = func(id ID) bool { return elsewhere(id) || s.packs.touch(id) }
+		p.objects.EmitChunk = func(plain []byte) (ID, error) {
+			if id := key.Name(plain); elsewhere(id) {
+				return id, nil
+			}
+			return p.objects.Emit(plain)
+		}
+	}
+	return p, nil
+}
+
+// root completes the snapshot of what a scan has found.
+func (p *statePut) root(ctx context.Context, found directory.Scanned) (StateInfo, error) {
+	info := StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
+		Skipped: found.Skipped, Left: found.Left}
+	err := p.s.putRoot(ctx, p.objects, p.objects.Root(found.Top, found.Content), p.opts.Known, &info)
+	info.Stored = p.stored.Load()
+	return info, err
+}
+
+func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, elsewhere func(ID) bool) (info StateInfo, err error) {
+	put, err := s.newStatePut(ctx, opts, elsewhere)
 	if err != nil {
 		return info, err
 	}
@@ -95,32 +146,17 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, els
 	if err != nil {
 		return info, err
 	}
-	scan := directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
-		Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
+	scan := put.scan
 	if !opts.NoCache {
-		cache := s.openCache("state", opts.Name, key)
+		cache := s.openCache("state", opts.Name, put.key)
 		defer cache.Close()
 		scan.Known, scan.Next = cache.Root(), cache.Replace(scan.Now.UnixNano())
 		defer scan.Next.Drop()
 	}
-	var stored atomic.Uint64
-	objects := s.snapshotWriter(key, by, &stored)
-	if elsewhere != nil {
-		scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
-		objects.EmitChunk = func(plain []byte) (ID, error) {
-			if id := key.Name(plain); elsewhere(id) {
-				return id, nil
-			}
-			return objects.Emit(plain)
-		}
-	}
-	found, err := directory.Scan(ctx, dir, objects, scan)
+	found, err := directory.Scan(ctx, dir, put.objects, scan)
 	if err == nil {
-		info = StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
-			Skipped: found.Skipped, Left: found.Left}
-		err = s.putRoot(ctx, objects, objects.Root(found.Top, found.Content), opts.Known, &info)
+		info, err = put.root(ctx, found)
 	}
-	info.Stored = stored.Load()
 	if err = o.end(err); err == nil && scan.Next != nil {
 		if err := scan.Next.Commit(found.Cached); err != nil {
 			s.log.Warn("scan cache not written", "dir", dir, "error", err)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
@@ -85,7 +86,8 @@ type Store struct {
 	collecting sync.Mutex // one Collect at a time; it is locked before the mutexes of packs
 	latest     latest
 	unsettled  unsettled
-	lenders    sync.Map // each key is a lender
+	waiting    atomic.Int64 // bytes that captures keep in memory
+	lenders    sync.Map     // each key is a lender
 }
 
 // Open opens or creates the store in a directory, and removes the leftovers of a crash. It returns an *InUseError if

@@ -56,6 +56,21 @@ type ScanOptions struct {
 	Salvage bool
 	// Streamed has, by path, the size and chunks of files that are empty in the directory.
 	Streamed map[string]*tree.Entry
+	// Trees, unless it is nil, has the lists of the files in Known. HasChunk is Has for one chunk. With them a file that
+	// was changed in place is read faster.
+	Trees    *tree.Reader
+	HasChunk func(tree.ID) bool
+	// Visit, unless it is nil, is called for each entry of the tree, from one goroutine.
+	Visit func(Visited) error
+}
+
+// Visited is an entry that a scan has taken.
+type Visited struct {
+	In        *os.File  // its directory
+	Path      string    // from the top
+	Kind      tree.Kind // tree.File for a hard link too
+	Size      uint64
+	Unchanged bool // it is a file whose inode is as the cache knows it
 }
 
 // Scanned is the result of a scan.
@@ -80,33 +95,46 @@ type Scanned struct {
 //
 // Memory use grows with the entries of the largest directory and, in a snapshot, with the number of hard-linked files.
 func Scan(ctx context.Context, dir string, objects *tree.Writer, opts ScanOptions) (Scanned, error) {
-	top, err := openDir(dir)
+	s := newScan(ctx, objects, opts)
+	top, err := s.top(dir)
 	if err != nil {
 		return Scanned{}, err
 	}
+	return s.result(top), nil
+}
+
+func newScan(ctx context.Context, objects *tree.Writer, opts ScanOptions) *scan {
+	return &scan{ctx: ctx, objects: objects, opts: opts, isPackage: objects.Version() == tree.Package,
+		links: map[inode]*link{}, settled: tree.TimeOf(opts.Now.Add(-racyWindow * time.Second))}
+}
+
+// top scans the root directory.
+func (s *scan) top(dir string) (*item, error) {
+	top, err := openDir(dir)
+	if err != nil {
+		return nil, err
+	}
 	defer top.Close()
-	if opts.Next != nil && !opts.Quiet {
+	if s.opts.Next != nil && !s.opts.Quiet {
 		// Syncing cleans the pages that were written through memory maps. So the next write to such a page updates the file's times.
 		if err := syncFS(top); err != nil {
-			return Scanned{}, err
+			return nil, err
 		}
 	}
 	st, err := statFile(top)
 	if err != nil {
-		return Scanned{}, err
+		return nil, err
 	}
-	s := &scan{ctx: ctx, objects: objects, opts: opts, isPackage: objects.Version() == tree.Package,
-		links: map[inode]*link{}, settled: tree.TimeOf(opts.Now.Add(-racyWindow * time.Second))}
-	e := &tree.Entry{Kind: tree.Dir}
-	if err := s.meta(e, &st, top); err != nil {
-		return Scanned{}, &tree.EntryError{Path: ".", Err: err}
+	x := &item{Entry: tree.Entry{Kind: tree.Dir}}
+	if err := s.meta(&x.Entry, &st, top); err != nil {
+		return nil, &tree.EntryError{Path: ".", Err: err}
 	}
-	x := &item{Entry: *e}
-	if err := s.dir(top, x, ".", 0, opts.Known); err != nil {
-		return Scanned{}, err
-	}
-	return Scanned{Top: &x.Entry, Content: x.content, Cached: x.cached, Read: s.read.Load(), Unchanged: s.unchanged,
-		Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left}, nil
+	return x, s.dir(top, x, ".", 0, s.opts.Known)
+}
+
+func (s *scan) result(top *item) Scanned {
+	return Scanned{Top: &top.Entry, Content: top.content, Cached: top.cached, Read: s.read.Load(), Unchanged: s.unchanged,
+		Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left}
 }
 
 // scan is one call of Scan. Fields that are not atomic belong to the goroutine that goes through the directories.
@@ -121,6 +149,7 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
+	clones    *clones // nil unless it is a Capture
 
 	read, changed atomic.Uint64
 }
@@ -129,6 +158,7 @@ type scan struct {
 type link struct {
 	path string // the first one met
 	left uint64 // names not met yet
+	size uint64
 }
 
 // item is one entry of a directory, with the result of scanning it.
@@ -137,6 +167,9 @@ type item struct {
 	stat    fileStat
 	gone    bool            // it is not there any more, or left out
 	known   *scancache.File // the cache record, if it is still valid
+	earlier *scancache.File // the cache record, if it is not
+	clone   *os.File        // of a captured file that is still to be read
+	listing *listing        // of a captured directory
 	racy    bool            // the next scan must read it again
 	content tree.ID         // of a directory
 	cached  uint64          // of a directory: its records in the next cache
@@ -175,8 +208,12 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 	} else if err != nil {
 		return tree.At(rel, err)
 	}
-	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known,
-		entries: s.objects.Dir(), records: s.opts.Next.Dir()}
+	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known, records: s.opts.Next.Dir()}
+	if s.clones != nil {
+		d.listing = new(listing)
+	} else {
+		d.entries = s.objects.Dir()
+	}
 	for some := range slices.Chunk(names, atOnce) {
 		if err := d.window(some); err != nil {
 			return err
@@ -187,6 +224,9 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 		if err := s.change(); err != nil {
 			return &tree.EntryError{Path: rel, Err: err}
 		}
+	}
+	if x.listing = d.listing; x.listing != nil {
+		return nil
 	}
 	x.Dir, x.content, err = d.entries.Finish()
 	x.cached = d.records.Finish()
@@ -228,6 +268,7 @@ type scanDir struct {
 	depth   int
 	known   *scancache.Dir
 	entries *tree.DirWriter
+	listing *listing // in the place of entries, in a Capture
 	records *scancache.DirWriter
 }
 
@@ -357,6 +398,7 @@ func (d *scanDir) child(rel string, x *item) error {
 func (d *scanDir) lookFile(rel string, x *item) error {
 	if l := d.links[x.stat.inode]; l != nil {
 		x.Kind, x.Target = tree.HardLink, l.path
+		x.stat.size = l.size
 		if l.left--; l.left == 0 {
 			delete(d.links, x.stat.inode)
 		}
@@ -371,6 +413,8 @@ func (d *scanDir) lookFile(rel string, x *item) error {
 		x.Entry, x.known = old.Entry, old
 		d.unchanged++
 		d.noteLink(x)
+	} else {
+		x.earlier = old
 	}
 	return nil
 }
@@ -383,7 +427,7 @@ func unchanged(old *scancache.File, st *fileStat) bool {
 
 func (d *scanDir) noteLink(x *item) {
 	if x.stat.links > 1 && !x.gone {
-		d.links[x.stat.inode] = &link{tree.Join(d.rel, x.Name), x.stat.links - 1}
+		d.links[x.stat.inode] = &link{tree.Join(d.rel, x.Name), x.stat.links - 1, x.Size}
 	}
 }
 
@@ -392,7 +436,17 @@ func (d *scanDir) add(x *item) error {
 	if x.gone {
 		return nil
 	}
-	if content := d.opts.Streamed[tree.Join(d.rel, x.Name)]; content != nil {
+	rel := tree.Join(d.rel, x.Name)
+	if d.opts.Visit != nil {
+		if err := d.opts.Visit(Visited{In: d.f, Path: rel, Kind: x.stat.kind, Size: x.stat.size, Unchanged: x.known != nil}); err != nil {
+			return tree.At(rel, err)
+		}
+	}
+	if d.listing != nil {
+		d.listing.add(x)
+		return nil
+	}
+	if content := d.opts.Streamed[rel]; content != nil {
 		x.Size, x.Level, x.Refs = content.Size, content.Level, content.Refs
 	}
 	switch {
@@ -402,6 +456,8 @@ func (d *scanDir) add(x *item) error {
 		d.records.File(x.known)
 	case x.Kind == tree.File && !x.racy:
 		d.records.File(&scancache.File{Ctime: x.stat.ctime, Dev: x.stat.dev, Ino: x.stat.ino, Entry: x.Entry})
+	case x.Kind == tree.File && x.Level > 0: // without an inode it matches no file, but tells where the chunks were
+		d.records.File(&scancache.File{Entry: x.Entry})
 	}
 	return d.entries.Add(&x.Entry, x.content)
 }
@@ -443,13 +499,9 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	if err := d.meta(&x.Entry, &before, f); err != nil {
 		return false, err
 	}
-	out := d.objects.File()
-	defer out.Close()
-	err = d.content(f, d.reader(f, x), &before, out)
-	if err == nil {
-		err = out.Finish(&x.Entry)
-	}
-	if err != nil {
+	if x.clone = d.clones.of(f, &before); x.clone != nil {
+		x.Size = before.size
+	} else if err := d.chunks(f, x); err != nil {
 		return false, err
 	}
 	after, err := statFile(f)
@@ -458,14 +510,27 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	return same, err
 }
 
+// chunks gives the entry x the content of f.
+func (s *scan) chunks(f *os.File, x *item) error {
+	out := s.objects.File()
+	defer out.Close()
+	if x.earlier != nil && s.opts.Trees != nil {
+		out.Resembles(s.opts.Trees.Leaves(s.ctx, &x.earlier.Entry, tree.Snapshot), s.opts.HasChunk)
+	}
+	if err := s.content(f, s.reader(f, x), &x.stat, out); err != nil {
+		return err
+	}
+	return out.Finish(&x.Entry)
+}
+
 // content writes the bytes of a file to out, up to the size in st. In a snapshot it does not read holes.
-func (d *scanDir) content(f *os.File, from io.ReaderAt, st *fileStat, out *tree.FileWriter) error {
+func (s *scan) content(f *os.File, from io.ReaderAt, st *fileStat, out *tree.FileWriter) error {
 	dataEnd := st.size
-	if st.sparse && !d.isPackage {
+	if sparse := st.allocated < st.size; sparse && !s.isPackage {
 		dataEnd = 0
 	}
 	for at := out.Size(); at < st.size; at = out.Size() {
-		if err := d.ctx.Err(); err != nil {
+		if err := s.ctx.Err(); err != nil {
 			return err
 		}
 		if at >= dataEnd {
@@ -478,7 +543,7 @@ func (d *scanDir) content(f *os.File, from io.ReaderAt, st *fileStat, out *tree.
 			}
 		}
 		n, err := out.Add(io.NewSectionReader(from, int64(at), int64(dataEnd-at)), dataEnd-at)
-		d.read.Add(uint64(n))
+		s.read.Add(uint64(n))
 		if err == io.EOF { // the file has become shorter
 			return nil
 		}

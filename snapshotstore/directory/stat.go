@@ -20,7 +20,7 @@ type fileStat struct {
 	uid, gid     uint32
 	size         uint64
 	links        uint64 // number of hard links
-	sparse       bool   // it has fewer blocks than its size needs
+	allocated    uint64 // bytes on the disk
 	mtime, ctime tree.Time
 }
 
@@ -45,7 +45,7 @@ func statFile(f *os.File) (fileStat, error) {
 
 func fromStat(st *unix.Stat_t) fileStat {
 	out := fileStat{inode: inode{uint64(st.Dev), st.Ino}, mode: st.Mode & tree.ModeBits, uid: st.Uid, gid: st.Gid,
-		size: uint64(st.Size), links: uint64(st.Nlink), sparse: st.Blocks*512 < st.Size,
+		size: uint64(st.Size), links: uint64(st.Nlink), allocated: uint64(st.Blocks) * 512,
 		mtime: tree.Time{Sec: st.Mtim.Sec, Nsec: uint32(st.Mtim.Nsec)},
 		ctime: tree.Time{Sec: st.Ctim.Sec, Nsec: uint32(st.Ctim.Nsec)}}
 	switch st.Mode & unix.S_IFMT {

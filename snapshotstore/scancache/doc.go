@@ -13,6 +13,8 @@
 //	record = 'f' ctime dev ino entry                 entry as in a snapshot, ctime as its time
 //	       | 'd' nameLen name offset                 of that directory's index
 //
+// A large file whose times were too new to trust has ctime, dev and ino 0. Its record only tells where its chunks were.
+//
 // A block's tag authenticates its content, its offset and its cache. The only effect of damage is that files are read again.
 package scancache
 

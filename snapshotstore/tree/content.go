@@ -20,6 +20,9 @@ type FileWriter struct {
 	have int    // bytes in buf that are not cut yet
 	hole uint64 // length of the pending hole
 	size uint64
+	at   uint64 // the offset in the file of the first byte in buf
+
+	earlier *earlier // may be nil
 }
 
 // File returns a FileWriter.
@@ -28,7 +31,12 @@ func (w *Writer) File() *FileWriter {
 }
 
 // Close frees the memory of the FileWriter.
-func (f *FileWriter) Close() { buffers.Put(f.buf) }
+func (f *FileWriter) Close() {
+	buffers.Put(f.buf)
+	if f.earlier != nil {
+		f.earlier.stop()
+	}
+}
 
 // Size returns how many bytes have been added.
 func (f *FileWriter) Size() uint64 { return f.size }
@@ -98,6 +106,7 @@ func (f *FileWriter) skip(n uint64) error {
 func (f *FileWriter) endHole() error {
 	n := f.hole
 	f.hole = 0
+	f.at += n
 	if n == 0 {
 		return nil
 	}
@@ -107,21 +116,38 @@ func (f *FileWriter) endHole() error {
 // cut splits the buffered bytes into chunks. Unless end is set, it keeps a remainder of less than MaxChunk.
 func (f *FileWriter) cut(end bool) error {
 	data := f.buf[:f.have]
+	var refs []Ref // without an ID where a piece has to be emitted
 	var pieces [][]byte
-	for len(data) >= MaxChunk || end && len(data) > 0 {
-		n := gear().cut(data)
-		pieces = append(pieces, data[:n])
-		data = data[n:]
+	var unchanged map[uint64]Ref
+	for len(data) > 0 {
+		if unchanged == nil && f.earlier.beginsAt(f.at) {
+			unchanged = f.earlier.unchanged(f.refs.w, data)
+		}
+		ref, known := unchanged[f.at]
+		if !known {
+			if len(data) < MaxChunk && !end {
+				break
+			}
+			ref.Bytes = uint64(gear().cut(data))
+			pieces = append(pieces, data[:ref.Bytes])
+		}
+		refs = append(refs, ref)
+		data = data[ref.Bytes:]
+		f.at += ref.Bytes
 	}
-	if len(pieces) == 0 {
+	if len(refs) == 0 {
 		return nil
 	}
 	ids, err := f.refs.w.emitAll(pieces)
 	if err != nil {
 		return err
 	}
-	for i, id := range ids {
-		if err := f.refs.add(0, Ref{id, Totals{Bytes: uint64(len(pieces[i]))}}); err != nil {
+	for _, ref := range refs {
+		if ref.ID.IsZero() {
+			ref.ID = ids[0]
+			ids = ids[1:]
+		}
+		if err := f.refs.add(0, ref); err != nil {
 			return err
 		}
 	}

@@ -49,20 +49,7 @@ func (w *Writer) emitAll(pieces [][]byte) ([]ID, error) {
 	if emit == nil {
 		emit = w.Emit
 	}
-	var next atomic.Int64
-	work := func() {
-		for i := int(next.Add(1)) - 1; i < len(pieces); i = int(next.Add(1)) - 1 {
-			ids[i], errs[i] = emit(pieces[i])
-		}
-	}
-	var helpers sync.WaitGroup
-	for range min(len(pieces)-1, cap(w.Workers)) {
-		if !w.Workers.TryGo(&helpers, work) {
-			break
-		}
-	}
-	work()
-	helpers.Wait()
+	w.Workers.share(len(pieces), func(i int) { ids[i], errs[i] = emit(pieces[i]) })
 	return ids, cmp.Or(errs...) // one full disk fails them all
 }
 
@@ -97,6 +84,24 @@ func (w Workers) Do(f func()) {
 	w <- struct{}{}
 	defer w.release()
 	f()
+}
+
+// share does n tasks in the caller's goroutine, with the help of all workers that are idle.
+func (w Workers) share(n int, task func(i int)) {
+	var next atomic.Int64
+	work := func() {
+		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+			task(i)
+		}
+	}
+	var helpers sync.WaitGroup
+	for range min(n-1, cap(w)) {
+		if !w.TryGo(&helpers, work) {
+			break
+		}
+	}
+	work()
+	helpers.Wait()
 }
 
 func (w Workers) release() { <-w }

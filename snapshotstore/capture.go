@@ -1,0 +1,121 @@
+package snapshotstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// maxWaiting bounds the bytes of new objects that all captures of a store keep in memory. Further ones are stored at once.
+const maxWaiting = 32 << 20
+
+// Capture is a snapshot whose moment is fixed, but which is not stored yet.
+type Capture struct {
+	put   *statePut
+	hold  *Hold
+	files *directory.Captured
+	store tree.Emit
+
+	mu      sync.Mutex
+	waiting [][]byte // plain objects
+}
+
+// CaptureState is the part of PutState for which a directory's writers must stand still: see directory.Capture. It should
+// follow a PutState of the same name, whose scan cache it uses and leaves as it is. The caller must call Close.
+func (s *Store) CaptureState(ctx context.Context, dir string, opts StateOptions) (*Capture, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, fmt.Errorf("snapshot: %w", err)
+	}
+	opts.Name = cmp.Or(opts.Name, dir)
+	put, err := s.newStatePut(ctx, opts, opts.elsewhere())
+	if err != nil {
+		return nil, fmt.Errorf("snapshot %q: %w", dir, err)
+	}
+	if !opts.NoCache {
+		cache := s.openCache("state", opts.Name, put.key)
+		defer cache.Close()
+		put.scan.Known = cache.Root()
+	}
+	if opts.JustPut && opts.Over == nil {
+		put.scan.Has = func(*tree.Entry) bool { return true }
+	}
+	c := &Capture{put: put, hold: s.Hold(), store: put.objects.Emit}
+	put.objects.Emit = c.keep
+	if c.files, err = directory.Capture(ctx, dir, put.objects, put.scan); err != nil {
+		c.Close()
+		return nil, fmt.Errorf("snapshot %q: %w", dir, err)
+	}
+	put.objects.Emit = c.store
+	return c, nil
+}
+
+// keep has a new object wait in memory: storing it takes longer, and may wait for the disk.
+func (c *Capture) keep(plain []byte) (ID, error) {
+	s, size := c.put.s, int64(len(plain))
+	if s.waiting.Load()+size > maxWaiting {
+		return c.store(plain)
+	}
+	id := c.put.key.Name(plain)
+	if s.packs.touch(id) {
+		return id, nil
+	}
+	s.waiting.Add(size)
+	plain = bytes.Clone(plain)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiting = append(c.waiting, plain)
+	return id, nil
+}
+
+// Changed is StateInfo.Changed.
+func (c *Capture) Changed() uint64 { return c.files.Changed() }
+
+// Finish stores the snapshot, whatever has become of the directory. If it returns no error, the snapshot is on disk.
+func (c *Capture) Finish(ctx context.Context) (info StateInfo, err error) {
+	s, name := c.put.s, c.put.opts.Name
+	o, err := s.packs.begin()
+	if err == nil {
+		info, err = c.finish(ctx)
+		err = o.end(err)
+	}
+	if err != nil {
+		return StateInfo{}, fmt.Errorf("snapshot %q: %w", name, err)
+	}
+	s.latest.set(name, info.Root)
+	return info, nil
+}
+
+func (c *Capture) finish(ctx context.Context) (StateInfo, error) {
+	for _, plain := range c.waiting {
+		if _, err := c.store(plain); err != nil {
+			return StateInfo{}, err
+		}
+	}
+	found, err := c.files.Finish(ctx)
+	if err != nil {
+		return StateInfo{}, err
+	}
+	if !c.put.s.hasContentOr(ctx, found.Top, c.put.opts.elsewhere()) {
+		return StateInfo{}, cmp.Or(ctx.Err(), fmt.Errorf("the store has lost a part of it meanwhile, so take it again: %w", ErrMissing))
+	}
+	return c.put.root(ctx, found)
+}
+
+// Close frees the memory and the clones of a capture.
+func (c *Capture) Close() {
+	if c.files != nil {
+		c.files.Close()
+	}
+	for _, plain := range c.waiting {
+		c.put.s.waiting.Add(-int64(len(plain)))
+	}
+	c.waiting = nil
+	c.hold.Release()
+}
