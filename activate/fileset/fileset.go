@@ -290,21 +290,22 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 }
 
 // Dump returns the state's own directory.
-func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
+func (m *Module) Dump(ctx context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
+	return statedir.Dump(ctx, m, in, final)
+}
+
+// Locate implements statedir.Locator.
+func (m *Module) Locate(_ context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
 	dir, err := m.Source(in, final)
-	var facts map[string]string
-	var left []string
-	if err == nil {
-		facts, err = count(dir)
-	}
-	if err == nil {
-		left, err = statedir.AddMarks(facts, dir)
-	}
 	if err != nil {
-		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
+		return activate.Payload{}, nil, fmt.Errorf("dump %q: %w", in.Service, err)
 	}
-	_, live, err := statedir.Place(in.StateDir).Find()
-	return activate.Payload{Dir: dir, Facts: facts, Left: left, Ownership: true, Live: live}, err
+	return activate.Payload{Dir: dir, Ownership: true, Live: dir == statedir.Place(in.StateDir).Live()}, describe, nil
+}
+
+func describe(s *statedir.Survey) (facts map[string]string, left []string) {
+	facts = totals(s)
+	return facts, s.AddMarks(facts)
 }
 
 // Load puts the payload's directory in the place of the state, with the owners and modes that it has, if they are this fileset's.
@@ -360,12 +361,16 @@ func counted(p activate.Payload) activate.Payload {
 
 // count returns how many files there are and how long they are together.
 func count(dir string) (map[string]string, error) {
-	var files, size uint64
+	var s statedir.Survey
 	err := statedir.Walk(dir, func(e *statedir.Entry) error {
 		if e.Is(syscall.S_IFREG) {
-			files, size = files+1, size+e.Size
+			s.Count(e.Size)
 		}
 		return nil
 	})
-	return map[string]string{"files": strconv.FormatUint(files, 10), "bytes": strconv.FormatUint(size, 10)}, err
+	return totals(&s), err
+}
+
+func totals(s *statedir.Survey) map[string]string {
+	return map[string]string{"files": strconv.FormatUint(s.Files, 10), "bytes": strconv.FormatUint(s.Bytes, 10)}
 }

@@ -76,7 +76,12 @@ func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
 }
 
 // Dump returns the volume's directory, but never with half of a first start in it.
-func (m *Volume) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
+func (m *Volume) Dump(ctx context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
+	return statedir.Dump(ctx, m, in, final)
+}
+
+// Locate implements statedir.Locator.
+func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
 	note, err := volumeOf(in).Note()
 	switch {
 	case note == nil || len(note.Starts) == 0:
@@ -89,13 +94,16 @@ func (m *Volume) Dump(ctx context.Context, in activate.Instance, dir string, fin
 		}
 	}
 	if err != nil {
-		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
+		return activate.Payload{}, nil, fmt.Errorf("dump %q: %w", in.Service, err)
 	}
-	p, err := (&Module{m.Directory}).Dump(ctx, in, dir, final)
-	if err == nil && note != nil && p.Facts["files"] == "0" {
-		p.Facts[factNew] = "yes"
-	}
-	return p, err
+	p, _, err := (&Module{m.Directory}).Locate(ctx, in, final)
+	return p, func(s *statedir.Survey) (map[string]string, []string) {
+		facts, left := describe(s)
+		if note != nil && s.Files == 0 {
+			facts[factNew] = "yes"
+		}
+		return facts, left
+	}, err
 }
 
 // Load puts the payload's directory in the place of the volume, with its owners and modes.

@@ -84,23 +84,26 @@ func (m *Module) own(in activate.Instance) error {
 
 // Dump returns the directory. While the program runs that is a warm copy only.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
+	return statedir.Dump(ctx, m, in, final)
+}
+
+// Locate implements statedir.Locator.
+func (m *Module) Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
 	switch fi, err := os.Lstat(in.StateDir); {
 	case errors.Is(err, fs.ErrNotExist):
-		return activate.Payload{}, &activate.LostError{Service: in.Service, What: "there is no directory " + in.StateDir}
+		return activate.Payload{}, nil, &activate.LostError{Service: in.Service, What: "there is no directory " + in.StateDir}
 	case err != nil || !fi.IsDir():
-		return activate.Payload{}, fmt.Errorf("dump %q: no directory %q", in.Service, in.StateDir)
+		return activate.Payload{}, nil, fmt.Errorf("dump %q: no directory %q", in.Service, in.StateDir)
 	}
 	if final {
 		if err := m.atRest(ctx, in); err != nil {
-			return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
+			return activate.Payload{}, nil, fmt.Errorf("dump %q: %w", in.Service, err)
 		}
 	}
-	facts := map[string]string{}
-	left, err := statedir.AddMarks(facts, in.StateDir)
-	if err != nil {
-		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
-	}
-	return activate.Payload{Dir: in.StateDir, Facts: facts, Left: left, Ownership: true, Live: !final}, nil
+	return activate.Payload{Dir: in.StateDir, Ownership: true, Live: !final}, func(s *statedir.Survey) (map[string]string, []string) {
+		facts := map[string]string{}
+		return facts, s.AddMarks(facts)
+	}, nil
 }
 
 // atRest is stopped for a state that is saved or replaced. No half-filled volume is in it then, and no note about one is

@@ -30,32 +30,17 @@ const maxMarks = 10_000
 
 // AddMarks adds a fact for each file below dir that has marks or capabilities. If there are too many, it returns a note for people.
 func AddMarks(facts map[string]string, dir string) (left []string, err error) {
-	n := 0
-	err = Walk(dir, func(e *Entry) error {
-		mark, err := marksOf(e)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil || mark == "" {
-			return err
-		}
-		if n++; n <= maxMarks {
-			facts[factOf(e)] = mark
-		}
-		return nil
-	})
-	if n > maxMarks {
-		left = append(left, fmt.Sprintf("the marks and capabilities of %d files", n-maxMarks))
-	}
-	return left, err
+	var s Survey
+	err = Walk(dir, s.readMarks)
+	return s.AddMarks(facts), err
 }
 
 // factOf names the fact about a file. Facts are JSON, which cannot have names that are not UTF-8.
-func factOf(e *Entry) string {
-	if utf8.ValidString(e.Path) {
-		return MarkPrefix + e.Path
+func factOf(path string) string {
+	if utf8.ValidString(path) {
+		return MarkPrefix + path
 	}
-	return MarkPrefix + strconv.Quote(e.Path)
+	return MarkPrefix + strconv.Quote(path)
 }
 
 // marksOf returns letters and, after a space, capabilities.
@@ -100,7 +85,7 @@ func (e *Entry) rights() []byte {
 func SetMarks(dir string, facts map[string]string) error {
 	for name := range facts {
 		if strings.HasPrefix(name, MarkPrefix) {
-			return Walk(dir, func(e *Entry) error { return e.mark(facts[factOf(e)]) })
+			return Walk(dir, func(e *Entry) error { return e.mark(facts[factOf(e.Path)]) })
 		}
 	}
 	return nil

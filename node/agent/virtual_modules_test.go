@@ -57,6 +57,14 @@ func (m steppedFiles) Dump(ctx context.Context, in activate.Instance, dir string
 	return p, err
 }
 
+func (m steppedFiles) Locate(ctx context.Context, in activate.Instance, final bool) (p activate.Payload, describe statedir.Describe, err error) {
+	err = m.life.step("dump live "+in.Service, func() (err error) {
+		p, describe, err = m.Module.Locate(ctx, in, final)
+		return err
+	})
+	return p, describe, err
+}
+
 // fakePrograms stands in for the module of processes. A program is a start of the fake keeper, and its state is a fileset.
 type fakePrograms struct{ steppedFiles }
 
@@ -96,6 +104,13 @@ func (m fakePrograms) Dump(ctx context.Context, in activate.Instance, dir string
 		return activate.Payload{}, err
 	}
 	return m.steppedFiles.Dump(ctx, in, dir, final)
+}
+
+func (m fakePrograms) Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, statedir.Describe, error) {
+	if err := m.closeIfEnded(ctx, in); err != nil {
+		return activate.Payload{}, nil, err
+	}
+	return m.steppedFiles.Locate(ctx, in, final)
 }
 
 // Garbage includes the states whose programs have ended without a Stop, as that of the real module does.

@@ -53,7 +53,14 @@ const (
 
 // Dump puts the state of a target into the store.
 func (d *Store) Dump(ctx context.Context, s *state.State, t Target, users Users) (Dumped, error) {
-	return d.dump(ctx, s, t, users, "")
+	if users != Still {
+		return d.dump(ctx, s, t, users, "")
+	}
+	finish, err := d.Capture(ctx, s, t)
+	if err != nil {
+		return Dumped{}, err
+	}
+	return finish(ctx)
 }
 
 // DumpTo dumps a stopped state straight into another node's store. So a state can leave a full disk.
@@ -68,24 +75,15 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 	if module, streams := t.Module.(activate.StreamDumper); streams && to == "" {
 		return d.dumpStream(ctx, s, t, module, users)
 	}
-	dir, err := t.Stage.empty("dump")
+	from, err := d.sourceOf(ctx, s, t, users)
 	if err != nil {
 		return Dumped{}, err
 	}
-	defer d.discard(dir)
-	var p activate.Payload
-	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk
-		p, err = t.Module.Dump(ctx, t.Instance, dir, true)
-	} else {
-		p, err = d.dumpWithinBudget(ctx, s, t, dir)
-	}
-	if err != nil {
-		return Dumped{}, DumpError{err}
-	}
+	defer d.release(from)
 	if to != "" {
-		return d.put(ctx, s, t, p, users, destination{node: to})
+		return d.put(ctx, s, t, from, users, destination{node: to})
 	}
-	return d.place(ctx, s, t, p, users, false)
+	return d.place(ctx, s, t, from, users, false)
 }
 
 // DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
@@ -96,7 +94,7 @@ func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(
 	if err != nil {
 		return Dumped{}, err
 	}
-	return d.place(ctx, s, t, p, Ended, true)
+	return d.place(ctx, s, t, source{Payload: p}, Ended, true)
 }
 
 // keep puts a directory of a component into the store of a node; "": this one.
@@ -129,17 +127,17 @@ func (d *Store) Taken(component string) bool {
 }
 
 // put stores a payload at a destination.
-func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to destination) (Dumped, error) {
+func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, users Users, to destination) (Dumped, error) {
 	r, final := t.Spec, users == Ended
 	known, _ := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
 	}
-	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Over: to.over}
+	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginSurvey(nil)}
 	var info snapshotstore.StateInfo
 	var outline *snapshotstore.Outline
-	if to.remote == "" || to.over != nil {
+	if to.remote == "" {
 		info, err = d.keep(ctx, to.node, r.CustodyKey(), p.Dir, opts)
 	} else if outline, err = d.cfg.Objects.PutOutline(ctx, p.Dir, opts); err == nil {
 		defer outline.Close()
@@ -151,14 +149,14 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Pa
 	live := p.Live && users == Running || info.Changed > 0
 	if users != Running && live {
 		d.cfg.Objects.Settle(info.Root)
-		return Dumped{}, fmt.Errorf("the state of %s changed while it was saved, though its services were stopped or paused: another program writes to it", r.Service)
+		return Dumped{}, otherWriter(r)
 	}
-	out, err := d.describe(ctx, s, t, p, info, key, to.node)
+	out, err := d.describe(ctx, s, t, p.payload(), info, key, to.node)
 	if err != nil {
 		return Dumped{}, err
 	}
 	out.Live, out.Snapshot.Remote = live, to.remote
-	return d.deliver(ctx, out, outline)
+	return d.deliver(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
 }
 
 // describe returns the snapshot of a payload whose files are stored, and puts its facts beside them.

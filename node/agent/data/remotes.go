@@ -8,7 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -42,24 +42,27 @@ func (d *Store) isOnRemote(snap state.Snapshot) bool {
 type warmCopy struct {
 	snapshot state.Snapshot
 	outline  *snapshotstore.Outline // nil unless it was streamed
+	key      *[32]byte
+	survey   *statedir.Survey // nil if its module made the facts
+}
+
+func (d *Store) warmCopyOf(component string) (warmCopy, bool) {
+	found, _ := d.warm.Load(component)
+	warm, ok := found.(warmCopy)
+	return warm, ok
 }
 
 // destination says where put sends a state. The zero value is this node's store.
 type destination struct {
 	node    string
 	remote  string
-	over    *snapshotstore.Outline // what remote has already
 	salvage bool
 }
 
 // place puts a payload into the store, or streams it to a remote if it would crowd the disk.
-func (d *Store) place(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, salvage bool) (Dumped, error) {
+func (d *Store) place(ctx context.Context, s *state.State, t Target, p source, users Users, salvage bool) (Dumped, error) {
 	component := t.Spec.CustodyKey()
-	found, _ := d.warm.Load(component)
-	warm, _ := found.(warmCopy)
-	if users == Still { // no time for a remote
-		return d.put(ctx, s, t, p, users, destination{remote: warm.snapshot.Remote, over: warm.outline})
-	}
+	warm, _ := d.warmCopyOf(component)
 	space, err := disk.SpaceAt(string(t.Stage))
 	if err != nil {
 		return Dumped{}, err
@@ -145,9 +148,10 @@ func (d *Store) blameRemote(snap state.Snapshot, err error) error {
 }
 
 // deliver ends a put. An outline goes to its remote now, while its files are there; what was put over one, in Record.
-func (d *Store) deliver(ctx context.Context, out Dumped, outline *snapshotstore.Outline) (Dumped, error) {
+// next is kept if out is a warm copy.
+func (d *Store) deliver(ctx context.Context, out Dumped, next warmCopy) (Dumped, error) {
 	snap := out.Snapshot
-	if outline != nil {
+	if next.outline != nil {
 		sent, err := d.remotes.Deposit(ctx, snap, out.Live)
 		if err != nil {
 			d.Settle(snap)
@@ -157,9 +161,8 @@ func (d *Store) deliver(ctx context.Context, out Dumped, outline *snapshotstore.
 	} else if snap.Remote != "" {
 		d.unsent.Store(snap.ID, nil)
 	}
-	var next warmCopy
 	if out.Live {
-		next = warmCopy{snap, outline}
+		next.snapshot = snap
 	}
 	d.replaceWarm(snap.CustodyKey(), next)
 	return out, nil

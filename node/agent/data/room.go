@@ -120,7 +120,7 @@ func (d *Store) DumpUnhurried(ctx context.Context, s *state.State, t Target) (ou
 }
 
 // putHere is put for this node's store. A move or a restore waits for a stopped state, so that may use the services' part of the disk.
-func (d *Store) putHere(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, here destination) (out Dumped, err error) {
+func (d *Store) putHere(ctx context.Context, s *state.State, t Target, p source, users Users, here destination) (out Dumped, err error) {
 	if users == Ended {
 		return d.put(ctx, s, t, p, users, here)
 	}
