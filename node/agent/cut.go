@@ -33,8 +33,8 @@ const (
 	byOwnCut            // afterwards, if it is wanted
 )
 
-// captureTries allows for a process outside the cluster that writes too.
-const captureTries = 3
+// staysWarm is how long a warm copy keeps the pause short.
+const staysWarm = 10 * time.Second
 
 // cutStore is one store on its way through a cut.
 type cutStore struct {
@@ -95,14 +95,17 @@ func (c *nodeCut) run(ctx context.Context) {
 	// Of several stores none is held while the others are copied, which may take hours.
 	if c.isOfOneStore() {
 		c.each(ctx, c.hold)
+		c.each(ctx, c.warm)
+	} else {
+		c.each(ctx, c.warmUnheld)
 	}
-	c.each(ctx, c.warm)
 	if c.hasLostItsCause() {
 		return
 	}
 	c.meet(ctx, rpc.CutWarm)
 	if !c.isOfOneStore() {
 		c.each(ctx, c.hold)
+		c.each(ctx, c.rewarm)
 	}
 	if c.hasLostItsCause() {
 		return
@@ -203,6 +206,27 @@ func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
 		x.method = byDump
 	}
 	return nil
+}
+
+// warmUnheld keeps out of another cut, whose pause it would lengthen.
+func (c *nodeCut) warmUnheld(ctx context.Context, x *cutStore) error {
+	defer c.agent.schedule.cutting.Lock(x.part.Key)()
+	return c.warm(ctx, x)
+}
+
+// rewarm renews a warm copy that has waited long for the other stores, or that another cut has used up.
+func (c *nodeCut) rewarm(ctx context.Context, x *cutStore) (err error) {
+	s := c.agent.cfg.Replica.State()
+	warm := x.dumped.Snapshot
+	newest, _ := s.NewestSnapshot(x.instance.CustodyKey(), nil)
+	isFresh := time.Since(warm.At) < staysWarm && !newest.At.After(warm.At)
+	if !x.dumped.Live || isFresh {
+		return nil
+	}
+	c.agent.instances.flushDatabases(ctx, s, x.instance.InstanceSpec) // else its last save must do
+	x.dumped, err = c.agent.instances.dump(ctx, s, x.instance, data.Running)
+	x.dumped.Snapshot.Stored += warm.Stored
+	return x.failure(err)
 }
 
 func (c *nodeCut) methodFor(ctx context.Context, s *state.State, x *cutStore) cutMethod {
@@ -335,10 +359,8 @@ func (c *nodeCut) markMoment(ctx context.Context, archives []*cutStore) {
 }
 
 func (c *nodeCut) capture(ctx context.Context, x *cutStore, thaws time.Time) (err error) {
-	for try := 0; try < captureTries && x.finish == nil && time.Now().Before(thaws); try++ {
-		if x.finish, err = c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), x.instance); err != nil {
-			x.finish = nil
-		}
+	if time.Now().Before(thaws) {
+		x.finish, err = c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), x.instance)
 	}
 	if !time.Now().Before(thaws) {
 		return fmt.Errorf("its latest changes could not be copied within %v, the longest time for which its programs may be paused", stillFor)
