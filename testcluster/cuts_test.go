@@ -142,9 +142,9 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 
 	// An archive ends at the moment of the files, though it has grown since.
 	p.deploy("copies: 1", onFirst, onSecond+", database: {replicas: 0}")
-	deployed(t, p.cli("snapshot", "db"))
+	addSiteRemote(t, p.node)
 	before = p.countsOn()
-	deployed(t, p.cli("snapshot"))
+	deployed(t, cli(t, p.node, "backup", "run"))
 	after = p.countsOn()
 	deployed(t, p.cli("snapshot", "db"))
 	restored := p.cli("restore", "--yes")
@@ -154,4 +154,11 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	_, undo, _ := strings.Cut(restored.Stdout, "previous data back: isonomia ")
 	deployed(t, cli(t, p.node, append(strings.Fields(undo), "--yes")...))
 	p.isBackBetween(after, math.MaxInt)
+
+	before = p.countsOn()
+	deployed(t, cli(t, p.node, "backup", "run"))
+	after = p.countsOn()
+	deployed(t, p.cli("snapshot", "db"))
+	deployed(t, p.cli("restore", "--from-backup", "latest", "--yes"))
+	p.isBackBetween(before, after)
 }

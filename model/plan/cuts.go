@@ -53,6 +53,21 @@ func AskedCut(s *state.State, r state.Instance, with []string, now time.Time) []
 	return withGroups(s, parts, now)
 }
 
+// BackupCut returns the cut of r's application for a backup that a person has asked for.
+func BackupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
+	parts := []CutPart{wantedPart(r)}
+	for _, mate := range CutMates(s, r) {
+		switch {
+		case s.Policy(mate.System, mate.Service).NotOffsite:
+		case IsArchiving(mate):
+			parts = append(parts, partAlong(s, mate, now))
+		default:
+			parts = append(parts, wantedPart(mate))
+		}
+	}
+	return withGroups(s, parts, now)
+}
+
 // ScheduledCut returns the cut for a snapshot of r that is due. It takes along the stores that are saved at least as often. So each
 // snapshot of the rarest one is a moment of all, and a schedule that a person's snapshot has shifted falls in again.
 func ScheduledCut(s *state.State, r state.Instance, now time.Time) []CutPart {

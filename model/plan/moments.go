@@ -129,3 +129,15 @@ func CutsForBackup(s *state.State, remote string) map[string]bool {
 	}
 	return keys
 }
+
+// OutOfStep returns the other stores of a snapshot's application that have one of another moment in a result of InStepAmong.
+func OutOfStep(s *state.State, chosen map[string]state.Snapshot, snap state.Snapshot) (services []string) {
+	for _, mate := range StoresOf(s, snap.System, snap.Service) {
+		other, comes := chosen[mate.CustodyKey()]
+		agrees := spans(other, snap.Cut) || spans(snap, other.Cut)
+		if comes && !agrees && mate.Service != snap.Service {
+			services = append(services, mate.Service)
+		}
+	}
+	return services
+}

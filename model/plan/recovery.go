@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -337,6 +338,13 @@ func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
 func (c *recoverer) warnings(m Manifest) (all []string) {
 	if sys := c.Old.Systems.At(c.System); sys.Settled != sys.Intent {
 		all = append(all, fmt.Sprintf("a deployment was under way; generation %d comes back", c.intent.Last))
+	}
+	chosen := InStepAmong(c.Old, c.Snapshots, c.System, AfterLoss)
+	for _, snap := range SortedValues(chosen) {
+		if apart := OutOfStep(c.Old, chosen, snap); len(apart) > 0 {
+			all = append(all, fmt.Sprintf("the data of %s are not of one moment with those of %s", snap.Service, strings.Join(apart, ", ")))
+			break
+		}
 	}
 	if e := CheckLoads(c.compose.State, m.Instances, nil); e != nil {
 		all = append(all, e.Error())

@@ -113,13 +113,26 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 		return fmt.Sprintf("the data of %s do not go back with those of %s, so rows may name files that are not there", strings.Join(stay, ", "), restored)
 	}
 	isFromElsewhere := func(x state.Snapshot) bool { return !x.Kind().ServesTakeOver() } // its moment is not known
-	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) {
+	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedTogether(s, sources) {
 		return ""
 	}
 	if _, agree := plan.WholeCut(s, components, func(x state.Snapshot) bool { return x.ID == ids[x.Service] }); agree {
 		return ""
 	}
 	return fmt.Sprintf("the snapshots of %s were not taken at one moment, so rows may name files that are not there", restored)
+}
+
+// wereReplacedTogether reports whether one restore has replaced the data of all these snapshots. Nothing ran on any by then.
+func wereReplacedTogether(s *state.State, snaps []state.Snapshot) bool {
+	restores := map[uint64]bool{}
+	for _, x := range snaps {
+		next, kept := s.Snapshots.Get(state.SnapshotKey(x.System, x.Service, x.Container, x.Generation+1))
+		if !kept || next.Timeline == x.Timeline || state.WasTakenOver(next.Timeline) {
+			return false
+		}
+		restores[next.Of] = true
+	}
+	return len(restores) == 1
 }
 
 // RunsOnDataToGo reports whether another store of r's application is still in use, though a restore is about to replace it. Its

@@ -33,6 +33,9 @@ const (
 	byOwnCut            // afterwards, if it is wanted
 )
 
+// captureTries allows for a process outside the cluster that writes too.
+const captureTries = 3
+
 // staysWarm is how long a warm copy keeps the pause short.
 const staysWarm = 10 * time.Second
 
@@ -359,7 +362,7 @@ func (c *nodeCut) markMoment(ctx context.Context, archives []*cutStore) {
 }
 
 func (c *nodeCut) capture(ctx context.Context, x *cutStore, thaws time.Time) (err error) {
-	if time.Now().Before(thaws) {
+	for try := 0; try < captureTries && x.finish == nil && time.Now().Before(thaws); try++ {
 		x.finish, err = c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), x.instance)
 	}
 	if !time.Now().Before(thaws) {

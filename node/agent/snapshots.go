@@ -74,10 +74,11 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	return a.cutOne(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, nil, time.Now()), Why: why})
 }
 
-// TakeTogether is TakeSnapshot for r and some of its plan.CutMates, at one moment and on whichever nodes they are. r's
-// snapshot comes first. If a store fails, the others get theirs all the same.
-func (a *Agent) TakeTogether(ctx context.Context, s *state.State, r state.Instance, with []string, why string) (taken []Taken, err error) {
-	q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, with, time.Now()), Why: why, ForAll: true}
+// TakeTogether is TakeSnapshot for the parts of a cut, on whichever nodes they are. It returns the snapshots of the
+// wanted ones, in order. If a store fails, the others get theirs all the same.
+func (a *Agent) TakeTogether(ctx context.Context, s *state.State, parts []plan.CutPart, why string) (taken []Taken, err error) {
+	r := s.Instances.At(parts[0].Key)
+	q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: parts, Why: why, ForAll: true}
 	outcomes := a.leadCut(ctx, s, q)
 	for _, part := range q.Parts {
 		switch got := outcomes[part.Key]; {

@@ -117,12 +117,49 @@ func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []a
 	_ = g.Wait() // failures are outcomes
 
 	// These interrupt a program, which may be the server of another state.
+	cut := n.cutForBackup(r.Context(), states)
 	for i, inst := range states {
-		if !inst.CopiesLive() {
+		if taken, ok := cut[inst.CustodyKey()]; ok {
+			out[i] = api.BackupOutcome{Name: inst.System + "/" + inst.Service, Summary: takenSummary(taken.Snapshot.Generation, taken.New)}
+		} else if !inst.CopiesLive() {
 			out[i] = n.snapshotForBackup(r, s, inst)
 		}
 	}
 	return out
+}
+
+const whyBackup = "backup"
+
+// cutForBackup cuts each application that has several stores, and returns their snapshots by component.
+func (n *Server) cutForBackup(ctx context.Context, states []state.Instance) map[string]agent.Taken {
+	cut := map[string]agent.Taken{}
+	tried := map[string]bool{}
+	for _, listed := range states {
+		s := n.fsm.State()
+		inst, exists := s.Instances.Get(listed.Key)
+		if !exists || tried[inst.Key] || inst.CopiesLive() || len(plan.CutMates(s, inst)) == 0 {
+			continue
+		}
+		parts := plan.BackupCut(s, inst, time.Now())
+		if len(parts) == 1 {
+			continue
+		}
+		for _, part := range parts {
+			tried[part.Key] = true
+		}
+		all, _ := n.cfg.Agent.TakeTogether(ctx, s, parts, whyBackup) // a store that has failed is tried alone, and then says why
+		for _, taken := range all {
+			cut[taken.Snapshot.CustodyKey()] = taken
+		}
+	}
+	return cut
+}
+
+func takenSummary(generation uint64, isNew bool) string {
+	if !isNew {
+		return fmt.Sprintf("snapshot %d, unchanged", generation)
+	}
+	return fmt.Sprintf("snapshot %d", generation)
 }
 
 func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.Instance) api.BackupOutcome {
@@ -139,7 +176,7 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest; later writes are not in it", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
-	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}
+	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: whyBackup}
 	if types.Of(inst.Spec.Type).Archives {
 		req.Why = agent.WhyArchive
 	}
@@ -153,9 +190,7 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		return out
 	}
 	taken, _ := answer.(api.SnapshotTaken)
-	if out.Summary = fmt.Sprintf("snapshot %d", taken.Generation); !taken.New {
-		out.Summary += ", unchanged"
-	}
+	out.Summary = takenSummary(taken.Generation, taken.New)
 	return out
 }
 

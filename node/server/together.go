@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -49,7 +50,7 @@ func (n *Server) snapshotTogether(ctx context.Context, s *state.State, r state.I
 	if err := checkTogether(r.Service, req.With, new(n.cutMates(s, r, req.With))); err != nil {
 		return api.SnapshotTaken{}, err
 	}
-	all, err := n.cfg.Agent.TakeTogether(ctx, s, r, req.With.Services(), req.Why)
+	all, err := n.cfg.Agent.TakeTogether(ctx, s, plan.AskedCut(s, r, req.With.Services(), time.Now()), req.Why)
 	if err != nil {
 		failure := *asError(err)
 		failure.Message = strings.ReplaceAll(err.Error(), "\n", "; ")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -26,7 +27,7 @@ func clusterOffer(s *state.State, system string) offer {
 	return o
 }
 
-// choose returns the snapshot that a request means for an instance in s.
+// choose returns the snapshot that a request means for an instance in s. Its Why is a remark for that of the copy.
 func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
 	if req.WholeSystem {
 		if err := o.checkWhole(s, req); err != nil {
@@ -34,11 +35,17 @@ func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapsho
 		}
 	}
 	snap, _, err := o.snapshotFor(to, req)
+	snap.Why = ""
 	if err != nil || !req.WholeSystem || req.Generation != 0 {
 		return snap, err
 	}
-	if inStep, ok := plan.InStepAmong(o.state, o.snaps, snap.System, plan.AsAsked)[snap.CustodyKey()]; ok {
-		return inStep, nil
+	chosen := plan.InStepAmong(o.state, o.snaps, snap.System, plan.AsAsked)
+	if inStep, ok := chosen[snap.CustodyKey()]; ok {
+		snap = inStep
+		snap.Why = ""
+	}
+	if apart := plan.OutOfStep(o.state, chosen, snap); len(apart) > 0 {
+		snap.Why = "; not of one moment with " + strings.Join(apart, ", ")
 	}
 	return snap, nil
 }

@@ -36,7 +36,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 		snap, err = r.fromBackup(ctx, s, to, key, req)
 	default:
 		if snap, err = clusterOffer(s, system).choose(s, to, req); err == nil {
-			snap.Why, snap.Remote, err = "", "", r.cfg.FetchSnapshot(ctx, s, s.WithBackup(snap))
+			snap.Remote, err = "", r.cfg.FetchSnapshot(ctx, s, s.WithBackup(snap))
 		}
 	}
 	if err != nil {
@@ -98,7 +98,7 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.Ins
 		return snap, err
 	}
 	component := snap.CustodyKey()
-	snap.Why = ", from backup " + src.backup.ID
+	snap.Why = ", from backup " + src.backup.ID + snap.Why
 	if req.Generation == 0 {
 		for _, reason := range plan.PassedOver(src.state, src.backup.Snapshots, snap) {
 			snap.Why += fmt.Sprintf("; %.120s", reason)
