@@ -286,11 +286,11 @@ func (d *death) tryTakeOver(s *config.Service, f *Fate) {
 		return
 	}
 	if !d.planned {
-		cmd, _, why := TakeOverOf(d.then, d.in.component(s), d.now)
+		// TakeOverOf would search the whole system for each store. One that holds back the others has the worst fate itself.
+		cmd, _, why := takeOverAlone(d.then, d.in.component(s), d.now)
 		if why != "" {
 			return
 		}
-		// To agree with other stores, it may not be the newest.
 		f.CopyAt = d.then.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot)).At
 		f.Age = d.now.Sub(f.CopyAt)
 	}
