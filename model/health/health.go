@@ -242,7 +242,7 @@ func (e *examination) severityOfGap(since time.Time) Severity {
 
 func (e *examination) add(p Problem) {
 	if p.Code == BackupTooOld || p.Code == SnapshotFailing || p.Code == ArchiveStuck {
-		p.Severity = e.severityOfGap(p.Since)
+		p.Severity = cmp.Or(p.Severity, e.severityOfGap(p.Since))
 	}
 	p.Severity = cmp.Or(p.Severity, severities[p.Code])
 	e.found = append(e.found, p)

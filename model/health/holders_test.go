@@ -97,3 +97,21 @@ func TestCopiesBeforeFirstSnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestFailingSecondCopyAlarmsNobody(t *testing.T) {
+	t.Parallel()
+	for more, want := range map[string]Severity{"": Info, "copies = 2": Warning} {
+		c := modeltest.NewCluster(t, 2)
+		c.Upgrade()
+		c.Run(modeltest.Service("db", "state {\nsecond_copy = true\n"+more+"\n}"))
+		var got Severity
+		for _, p := range Problems(c.S, Observations{Now: c.Instance("db").At.Add(time.Hour + time.Minute), Leader: "id-n1", Systems: map[string]Wanted{"default": {}}}) {
+			if p.Code == SnapshotOverdue {
+				got = p.Severity
+			}
+		}
+		if got != want {
+			t.Errorf("with %q: %q, want %q", more, got, want)
+		}
+	}
+}

@@ -96,7 +96,7 @@ func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, d
 	isSecondCopy := plan.WhyScheduled(s, r, time.Now()) == plan.WhySecondCopy
 	if isSecondCopy {
 		if err := a.roomForSecondCopy(ctx, s, r); err != nil {
-			return &missedSnapshot{due: due, retry: time.Now().Add(q.Every), why: briefly(err)}
+			return &missedSnapshot{due: due, retry: time.Now().Add(retryFailed), why: briefly(err)}
 		}
 	}
 	taken, err := a.cutOne(ctx, s, q)
