@@ -151,7 +151,7 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 	for _, service := range stranded {
 		req := api.RestoreRequest{System: system, Service: service, TakeOver: true, Force: force}
 		if _, err := client.PlanRestore(ctx, req); api.CodeOf(err) == api.CodeNotFound && len(stranded) > 1 {
-			return nil, withHint(err, "nothing was done; to go on without it, name each of the others: "+strings.Join(stranded, ", "))
+			return nil, withHint(err, "nothing was done. Start its node again. If that machine is gone for good, isonomia remove continues what has a copy")
 		} else if err != nil {
 			return nil, err
 		}

@@ -27,3 +27,12 @@ func (s *sim) recordCuts() {
 	}
 	s.accept(state.SwitchOff{ID: home, Epoch: 1}, state.RemoveNode{ID: home, At: s.now})
 }
+
+// recordKnownPorts has an image with replicas answer at a fixed port, and then loses and removes its node.
+func (s *sim) recordKnownPorts() {
+	home := s.admit("publisher")
+	spec := state.Spec{Ports: map[string]int{"sql": 5432}, Scopes: map[string]state.PortAssign{"sql": state.PortFixed}, Launch: state.Launch{Image: true}}
+	s.activate(state.InstanceSpec{Key: state.InstanceKey(home, "db"), System: "published", Service: "db", Node: home, Container: "postgresql", Managed: true, Replicates: true, Spec: spec}, 0)
+	s.accept(state.SwitchOff{ID: home, Epoch: 1})
+	s.accept(state.RemoveNode{ID: home, At: s.now})
+}

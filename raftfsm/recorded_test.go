@@ -196,6 +196,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordRecovery()
 	s.recordLosses()
 	s.recordCuts()
+	s.recordKnownPorts()
 
 	out := recordedLog{Entries: s.entries}
 	for _, state := range s.log[1:] {

@@ -139,6 +139,14 @@ func endangeredStores(s *state.State, system string) map[string]bool {
 	return endangered
 }
 
+// hasMovedOutOfCut reports whether the newest snapshot of a volume is that of its move, which saves each store as it stops. Its
+// application then has no moment to come back from.
+func hasMovedOutOfCut(s *state.State, r state.Instance, newest state.Snapshot) bool {
+	isOfMove := newest.Node != r.Node && len(newest.Cut.Stores) == 0 && !newest.Cut.Restored && newest.Kind().ServesTakeOver()
+	isScheduled := func(mate state.Instance) bool { return SnapshotInterval(s, mate.System, mate.Service) > 0 }
+	return r.Spec.Type == types.Volume && isOfMove && newest.At.Before(r.At.Add(firstCopyAfter)) && slices.ContainsFunc(CutMates(s, r), isScheduled)
+}
+
 // MayLeadCutOf reports whether a node may have a store cut. A worker pauses nothing on other nodes.
 func MayLeadCutOf(s *state.State, node string, store state.Instance) bool {
 	return store.Node == node || s.Nodes.At(node).Server || IsArchiving(store)

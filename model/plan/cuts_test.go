@@ -225,6 +225,25 @@ func TestScheduledCut(t *testing.T) {
 	}
 }
 
+func TestMoveIsFollowedByACut(t *testing.T) {
+	t.Parallel()
+	a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)
+	wait := func() time.Duration {
+		due, _ := plan.NextSnapshot(a.S, a.Instance("rows"))
+		return due.Sub(a.Instance("rows").At)
+	}
+	a.Drain("n1", true)
+	a.Decide()
+	a.Settle()
+	if got := wait(); got > time.Minute {
+		t.Errorf("the next snapshot comes %v after the move: %s", got, a.Where())
+	}
+	a.play("f1+r1")
+	if got := wait(); got < time.Hour {
+		t.Errorf("after that cut, the next comes in %v", got)
+	}
+}
+
 func TestWorkerPausesNothingElsewhere(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, "", "")

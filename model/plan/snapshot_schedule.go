@@ -62,6 +62,9 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 			due = later(due, since.Add(notice))
 		}
 	}
+	if soon := r.At.Add(firstCopyAfter); ok && soon.Before(due) && hasMovedOutOfCut(s, r, last) {
+		due = soon
+	}
 	if first, awaited := firstCopyDue(s, r); awaited && first.Before(due) {
 		due = first
 	}

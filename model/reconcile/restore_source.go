@@ -98,6 +98,9 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {
 		return snap, noCopyLeft(r)
 	}
+	if len(s.ComponentSnapshots(r.CustodyKey())) == 0 {
+		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start its node again: only that has the data."}
+	}
 	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
 			Hint: "To continue from that one: " + restoreCommand(snap) + " --take-over"}

@@ -8,9 +8,6 @@ import (
 // Rows name files, so the stores of an application are saved at one moment, and come back from one. Apply reads all of this
 // file, which is therefore part of the log format.
 
-// MaxCutStores bounds the stores that are cut together.
-const MaxCutStores = 32
-
 // Cut says with which snapshots of other stores a snapshot agrees. Since Version 18.
 type Cut struct {
 	// At names the moment, and is equal in all snapshots of it. Unchanged data keep their snapshot, which then belongs to all
@@ -198,6 +195,7 @@ func (s *State) candidatesAmong(best Copy, usable Copies) Candidates {
 	for _, x := range usable {
 		isUsable[x.Snapshot.Generation] = true
 	}
-	all := CandidatesOf(*best.Snapshot, s.ComponentSnapshots(best.Component), s.PolicyOf(best.Component).Tolerance())
+	policy := s.Policies.At(best.Snapshot.System + "/" + best.Snapshot.Service)
+	all := CandidatesOf(*best.Snapshot, s.ComponentSnapshots(best.Component), policy.Tolerance())
 	return slices.DeleteFunc(all, func(x Snapshot) bool { return !isUsable[x.Generation] })
 }
