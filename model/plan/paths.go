@@ -185,7 +185,11 @@ func (c *composer) heldAway(s *config.Service, id string) string {
 
 // pathHolder returns the path of a node that keeps a service there, or one of those that must be beside it; "" if none does.
 func pathHolder(s *state.State, system, service, node string) string {
-	if !slices.ContainsFunc(s.SystemInstances(system), func(r state.Instance) bool { return r.Node == node && r.Spec.Launch.Mounts != "" }) {
+	hasMounts := false
+	for _, r := range s.Instances.Refs(state.InstanceKey(node, "")) {
+		hasMounts = hasMounts || r.System == system && r.Spec.Launch.Mounts != ""
+	}
+	if !hasMounts {
 		return ""
 	}
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
