@@ -20,13 +20,18 @@ func (a *attempt) chooseMoment(b backup.Backup) error {
 	for _, r := range a.scope.Members() {
 		if m := a.members[r.Service]; m.Snapshot.ID != "" {
 			stores = append(stores, m)
-			candidates = append(candidates, a.candidatesOf(m.Snapshot, b.SnapshotsOf(r.CustodyKey())))
+			all := append(b.SnapshotsOf(r.CustodyKey()), stepsOf(m.Snapshot, a.then, a.cfg.Replica.State())...)
+			candidates = append(candidates, a.candidatesOf(m.Snapshot, all))
 		}
 	}
 	chosen := state.OfOneMoment(candidates)
 	for i, m := range stores {
-		m.Snapshot = chosen[i]
-		m.Target = a.targetIn(m.Snapshot.Archive, len(stores) == 1)
+		if isStepOf(m.Snapshot, chosen[i]) {
+			m.Snapshot.Cut = chosen[i].Cut
+		} else {
+			m.Snapshot = chosen[i]
+		}
+		m.Target = a.targetIn(chosen[i].Archive, len(stores) == 1)
 		a.members[m.Spec.Service] = m
 		for _, database := range a.newerThan(m.Snapshot) {
 			err := fmt.Errorf("the remote has no WAL since %s started; isonomia backup run sends it", database)
@@ -37,6 +42,18 @@ func (a *attempt) chooseMoment(b backup.Backup) error {
 		}
 	}
 	return nil
+}
+
+// stepsOf returns the earlier snapshots of a chain. A backup lists only the newest, which can be recovered to the end of each.
+func stepsOf(head state.Snapshot, catalogues ...*state.State) (steps []state.Snapshot) {
+	for _, s := range catalogues {
+		steps = append(steps, s.ComponentSnapshots(head.CustodyKey())...)
+	}
+	return slices.DeleteFunc(steps, func(x state.Snapshot) bool { return !isStepOf(head, x) })
+}
+
+func isStepOf(head, x state.Snapshot) bool {
+	return x.Archive.Chain == head.Archive.Chain && head.Archive.Covers(x.Archive.Until)
 }
 
 // candidatesOf hides no bad snapshot behind an older one. Nor does it go back beyond a deployment, whose migrations a drill does not run.
