@@ -375,6 +375,9 @@ func (s *sim) recordRetry() {
 		return in
 	}
 	for newest().Retries == 0 {
+		if newest().Outcome == state.Settled { // the rollback had nothing to start
+			s.deploy(fmt.Sprint("broken", len(s.entries)), s.simModel(6, fmt.Sprint(len(s.entries)), "s03"))
+		}
 		for _, n := range s.nodes {
 			n.flaky = 0
 			if newest().Kind == state.KindAuto {
