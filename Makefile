@@ -137,7 +137,7 @@ soak-list: ## list the parts of the soak, and their tests
 failovers: soak-failovers ## PostgreSQL with replicas through 100 rounds of faults, a lost quorum, dead agents, bad disks and overload
 twins: soak-twins ## services beside their twins under a plain restart loop, through random faults
 machines: soak-machines ## three systemd machines over SSH: node add and its faults, examples/shop, an upgrade under load, a reboot
-compose-apps: soak-docker ## three Compose applications move in from Docker; then an update, drains, power cuts and a recovery
+compose-apps: soak-apps soak-docker ## WordPress, Gitea and Node-RED through updates, faults and restores; three projects move in from Docker
 h2spec: soak-h2spec ## check the HTTP/2 of the ingress with h2spec
 
 # The servers beside Debian's that docs/guides/DATABASES.md calls tested, as module:conda-forge packages.

@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -28,7 +29,13 @@ const (
 	appsDir = "testdata/compose"
 	// appsTimeout is a limit for broken commands, not an expectation.
 	appsTimeout = 10 * time.Minute
+
+	debianBase = "debian"
+	// tagFile has the tag of an image, and is all that differs between its imageTags.
+	tagFile = "/tag"
 )
+
+var imageTags = []string{"1", "2", "3", "4"}
 
 func succeeded(t testing.TB, errs ...error) {
 	t.Helper()
@@ -44,22 +51,23 @@ func runHere(t testing.TB, program string, args ...string) {
 	}
 }
 
-// debianLayer returns the file that images/base.sh makes. It is kept in the user's cache until the script changes.
-func debianLayer(t testing.TB) string {
+// baseLayer returns a file that images/base.sh makes. It is kept in the user's cache until the script changes.
+func baseLayer(t testing.TB, name string) string {
 	const script = appsDir + "/images/base.sh"
 	text, err := os.ReadFile(script)
 	cache, err2 := os.UserCacheDir()
 	succeeded(t, err, err2)
-	file := filepath.Join(cache, "isonomia-test", fmt.Sprintf("compose-%.8x.tar", sha256.Sum256(text)))
+	file := filepath.Join(cache, "isonomia-test", fmt.Sprintf("compose-%s-%.8x.tar", name, sha256.Sum256(text)))
 	if _, err := os.Stat(file); err != nil {
 		succeeded(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		runHere(t, script, file)
+		runHere(t, script, name, file)
 	}
 	return file
 }
 
-// appImages returns a registry with an image NAME:1 for each directory of images/: its files on top of debianLayer.
-func appImages(t testing.TB) http.Handler {
+// appImages returns a registry with an image for each directory of images/: its files on top of a baseLayer. It leaves out those
+// whose base is neither debianBase nor named, because they need micromamba.
+func appImages(t testing.TB, otherBases ...string) http.Handler {
 	registry, dir := http.NewServeMux(), t.TempDir()
 	registry.HandleFunc("/v2/{$}", func(http.ResponseWriter, *http.Request) {})
 	serve := func(file string, kind media.MediaType, paths ...string) v1.Descriptor {
@@ -82,19 +90,41 @@ func appImages(t testing.TB) http.Handler {
 		succeeded(t, err, os.WriteFile(file, text, 0o644))
 		return file
 	}
-	var configs map[string]v1.Config
+	layerOf := func(files string) v1.Descriptor {
+		file := filepath.Join(t.TempDir(), "layer.tar")
+		runHere(t, "tar", "-C", files, "--owner=0", "--group=0", "--mode=go=rX", "-cf", file, ".")
+		return serve(file, media.OCIUncompressedLayer)
+	}
+	tags := map[string]v1.Descriptor{}
+	for _, tag := range imageTags {
+		files := t.TempDir()
+		succeeded(t, os.WriteFile(files+tagFile, []byte(tag), 0o644))
+		tags[tag] = layerOf(files)
+	}
+	bases := map[string]v1.Descriptor{}
+	for _, name := range append(otherBases, debianBase) {
+		bases[name] = serve(baseLayer(t, name), media.OCIUncompressedLayer)
+	}
+	var images map[string]struct {
+		v1.Config
+		Base string
+	}
 	text, err := os.ReadFile(appsDir + "/images/configs.json")
-	succeeded(t, err, json.Unmarshal(text, &configs))
-	base := serve(debianLayer(t), media.OCIUncompressedLayer)
-	for name, config := range configs {
-		file := filepath.Join(dir, name)
-		runHere(t, "tar", "-C", appsDir+"/images/"+name, "--owner=0", "--group=0", "--mode=go=rX", "-cf", file, ".")
-		top := serve(file, media.OCIUncompressedLayer)
-		config.Env = append(config.Env, "PATH=/usr/local/bin:/usr/sbin:/usr/bin")
-		described := encode(file+".config", v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, Config: config,
-			RootFS: v1.RootFS{Type: "layers", DiffIDs: []v1.Hash{base.Digest, top.Digest}}})
-		manifest := v1.Manifest{SchemaVersion: 2, MediaType: media.OCIManifestSchema1, Config: serve(described, media.OCIConfigJSON), Layers: []v1.Descriptor{base, top}}
-		serve(encode(file+".manifest", manifest), manifest.MediaType, "/v2/"+name+"/manifests/1")
+	succeeded(t, err, json.Unmarshal(text, &images))
+	for name, image := range images {
+		base, wanted := bases[cmp.Or(image.Base, debianBase)]
+		if !wanted {
+			continue
+		}
+		own := layerOf(appsDir + "/images/" + name)
+		image.Env = append(image.Env, "PATH=/usr/local/bin:/usr/sbin:/usr/bin")
+		for tag, top := range tags {
+			file := filepath.Join(dir, name+tag)
+			described := encode(file+".config", v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, Config: image.Config,
+				RootFS: v1.RootFS{Type: "layers", DiffIDs: []v1.Hash{base.Digest, own.Digest, top.Digest}}})
+			manifest := v1.Manifest{SchemaVersion: 2, MediaType: media.OCIManifestSchema1, Config: serve(described, media.OCIConfigJSON), Layers: []v1.Descriptor{base, own, top}}
+			serve(encode(file+".manifest", manifest), manifest.MediaType, "/v2/"+name+"/manifests/"+tag)
+		}
 	}
 	return registry
 }
@@ -175,7 +205,7 @@ func (d dockerEngine) isonomia(args ...string) Result {
 func (d dockerEngine) cluster() *Cluster { return d.c }
 
 func (d dockerEngine) up(file string, env ...string) Result {
-	return d.compose(env, "--file", filepath.Join(binDir, file), "up", "--detach")
+	return d.compose(env, "--file", filepath.Join(binDir, file), "up", "--detach", "--quiet-pull")
 }
 
 func (d dockerEngine) run(project, verb, service string, command ...string) Result {

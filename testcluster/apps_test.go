@@ -39,7 +39,7 @@ const firstProcess = `id; pwd; umask; grep -E '^(Name|Uid|Gid|CapBnd|NoNewPrivs|
 
 var composeApps = []composeApp{
 	{name: "blog", file: "compose.yaml", port: 8080, front: "wordpress", store: "db", page: "/",
-		install: "weblog_title=Notes&user_name=admin&admin_password=x&admin_password2=x&admin_email=admin@example.org&blog_public=0",
+		install: wordpressInstall,
 		scripts: map[string]string{
 			"db":        `owners /var/lib/mysql /var/lib/mysql/wordpress/wp_posts.ibd; mariadb -p"$MARIADB_ROOT_PASSWORD" -e 'SHOW TABLES' wordpress`,
 			"wordpress": `owners . index.php wp-content/uploads/2020/01/note-0.txt; ! touch wp-content/mu-plugins/notes.php`,
@@ -211,7 +211,7 @@ func (a *runningApp) update(t *testing.T) {
 func (e isonomiaEngine) nodesOf(t *testing.T, apps []*runningApp) []*Node {
 	var used []*Node
 	for _, a := range apps {
-		used = append(used, a.nodes(t)...)
+		used = append(used, a.nodes(t, e.c)...)
 	}
 	return slices.DeleteFunc(slices.Clone(e.c.Nodes()), func(n *Node) bool { return !slices.Contains(used, n) })
 }
@@ -221,7 +221,7 @@ func (e isonomiaEngine) drain(t *testing.T, apps []*runningApp) []*runningApp {
 		drained := sync.OnceValue(func() Result { return e.cli(nil, "drain", n.Name, "--yes") })
 		apps = eachApp(t, "drain-"+n.Name, apps, func(a *runningApp, t *testing.T) {
 			a.underLoad(t, func() { deployed(t, drained()) })
-			if slices.Contains(a.nodes(t), n) {
+			if slices.Contains(a.nodes(t, e.c), n) {
 				t.Errorf("still on %s", n.Name)
 			}
 			a.intact(t)
@@ -253,7 +253,7 @@ func (e isonomiaEngine) powerOff(t *testing.T, apps []*runningApp) []*runningApp
 }
 
 // copied checks that the newest snapshot of each service is on two nodes.
-func (a *runningApp) copied(t *testing.T, n *Node) error {
+func (a composeApp) copied(t *testing.T, n *Node) error {
 	var list []api.Snapshot
 	err := n.Query(t.Context(), &list, "snapshots", "--system", a.name)
 	seen := map[string]bool{}
@@ -267,8 +267,7 @@ func (a *runningApp) copied(t *testing.T, n *Node) error {
 }
 
 // nodes returns where the database and the front run.
-func (a *runningApp) nodes(t *testing.T) (nodes []*Node) {
-	c := a.engine.cluster()
+func (a composeApp) nodes(t *testing.T, c *Cluster) (nodes []*Node) {
 	Await(t, "active instances", smokeTimeout, func() error {
 		s, err := c.Up()[0].API().Status(t.Context(), a.name, false)
 		nodes = nil

@@ -31,9 +31,6 @@ services:
       WORDPRESS_DB_PASSWORD: ${DB_PASSWORD}
       WORDPRESS_CONFIG_EXTRA: |
         define('WP_HOME', "http://{$$_SERVER['HTTP_HOST']}");
-        define('WP_HTTP_BLOCK_EXTERNAL', true);
-        define('DISABLE_WP_CRON', true);
-        define('WP_DEFAULT_THEME', 'twentytwentyone');
     volumes:
       - wp_data:/var/www/html
       - ./uploads.ini:/etc/php/conf.d/uploads.ini
