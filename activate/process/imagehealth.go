@@ -38,12 +38,15 @@ func onceListening(in activate.Instance, check probe) probe {
 	return func(ctx context.Context, pid int) error {
 		if always || time.Now().Before(until) {
 			if err := listens(ctx, pid); err != nil && !errors.As(err, &partlyOpenError{}) {
-				return err
+				return notListeningError{err}
 			}
 		}
 		return check(ctx, pid)
 	}
 }
+
+// notListeningError says that a health check was not run, because no port is open yet.
+type notListeningError struct{ error }
 
 // probeAnyListener succeeds if others can connect to some port in the network of a container.
 func probeAnyListener(_ context.Context, pid int) error {

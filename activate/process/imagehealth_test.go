@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -37,8 +38,24 @@ func TestImageCheckWaitsForAPort(t *testing.T) {
 	for _, ofImage := range []bool{true, false} {
 		spec := activate.Spec{Host: ownHost(), Ports: map[string]int{"sql": freePort()}, Health: &activate.Health{Command: []string{"true"}, OfImage: ofImage}}
 		err := onceListening(activate.Instance{Spec: spec}, func(context.Context, int) error { return nil })(t.Context(), 0)
-		if (err != nil) != ofImage {
+		if errors.As(err, &notListeningError{}) != ofImage {
 			t.Errorf("of the image: %t; %v", ofImage, err)
 		}
 	}
+}
+
+func TestHealthIsCheckedSoonAfterThePortOpens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opens := time.Now().Add(5 * time.Second)
+		r := readiness{health: true, timeout: time.Second, probe: func(context.Context, int) error {
+			if time.Now().Before(opens) {
+				return notListeningError{errors.New("refused")}
+			}
+			return nil
+		}}
+		r.probeUntilWell(t.Context(), func() time.Duration { return 0 }, make(chan error, 1000))
+		if late := time.Since(opens); late > knockAtMost {
+			t.Errorf("checked %v after the port opened", late)
+		}
+	})
 }

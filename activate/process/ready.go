@@ -162,7 +162,7 @@ func (r *readiness) probeUntilWell(ctx context.Context, least func() time.Durati
 			return
 		}
 		switch {
-		case r.health:
+		case r.health && !errors.As(err, &notListeningError{}):
 		case !errors.As(err, &partlyOpenError{}):
 			wait = min(wait, knockAtMost)
 		case r.container: // its open ports are called each time, but only until lastPortWithin
