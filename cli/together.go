@@ -83,7 +83,7 @@ func restoreGroup(ctx context.Context, client *api.Client, system string, first 
 
 // hasNoPlans reports whether the error of a plan comes from an agent that does not know the route.
 func hasNoPlans(err error) bool {
-	return api.CodeOf(err) == api.CodeNotFound && explain(err).Hint == ""
+	return api.CodeOf(err) == api.CodeNotFound && strings.HasPrefix(explain(err).Message, "there is no POST /v1/")
 }
 
 func restoresOf(system string, group api.Stores) (each []api.RestoreRequest) {
