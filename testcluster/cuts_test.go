@@ -111,15 +111,16 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	const onLast, anywhere = "placement: {nodes: [n3]}", ""
 	const copied = "copies: 3, backups: {second_copy: false}"
 
-	// One node dies, and only the files have a newer snapshot.
+	// One node dies, after its owner has asked for a snapshot of the files only.
 	p.deploy(copied, onLast, onLast)
 	p.deploy(copied, anywhere, anywhere)
+	p.countsOn()
+	deployed(t, p.cli("snapshot"))
 	before := p.countsOn()
 	since := time.Now()
-	deployed(t, p.cli("snapshot"))
-	after := p.countsOn()
 	deployed(t, p.cli("snapshot", "volume-files"))
 	p.awaitCut(since, 3)
+	after := p.countsOn()
 	c.NodeNamed("n3").PowerOff()
 	Await(t, "the take-over", failoverTimeout, func() error {
 		if r := p.cli("restore", "--take-over", "--yes"); r.Code != ExitDone {

@@ -42,15 +42,38 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 	return mates
 }
 
-// AskedCut returns the cut for a person's snapshot of r and of some of its CutMates. r comes first.
+// AskedCut returns the cut for a person's snapshot of r and of some of its CutMates. r comes first. Those with copies or a
+// schedule come along: otherwise a take-over would pass over this snapshot for the last cut of all.
 func AskedCut(s *state.State, r state.Instance, with []string, now time.Time) []CutPart {
 	parts := []CutPart{wantedPart(r)}
-	for _, mate := range CutMates(s, r) {
+	mates := CutMates(s, r)
+	for _, mate := range mates {
 		if slices.Contains(with, mate.Service) {
 			parts = append(parts, wantedPart(mate))
 		}
 	}
+	parts = withGroups(s, parts, now)
+	for _, mate := range mates {
+		standsForSchedule := AskedInterval(s, mate.System, mate.Service) > 0 && CountsAsScheduled(s, mate, now)
+		isProtected := s.Policy(mate.System, mate.Service).Copies > 1 || SnapshotInterval(s, mate.System, mate.Service) > 0
+		switch {
+		case hasPart(parts, mate) || !MayLeadCutOf(s, r.Node, mate):
+		case IsArchiving(mate) || standsForSchedule:
+			parts = append(parts, partAlong(s, mate, now))
+		case isProtected:
+			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotBystander})
+		}
+	}
 	return withGroups(s, parts, now)
+}
+
+// GroupCut returns the least cut of r.
+func GroupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
+	return withGroups(s, []CutPart{wantedPart(r)}, now)
+}
+
+func hasPart(parts []CutPart, r state.Instance) bool {
+	return slices.ContainsFunc(parts, func(p CutPart) bool { return p.Key == r.Key })
 }
 
 // BackupCut returns the cut of r's application for a backup that a person has asked for.
@@ -197,7 +220,7 @@ func partAlong(s *state.State, r state.Instance, now time.Time) CutPart {
 func withGroups(s *state.State, parts []CutPart, now time.Time) []CutPart {
 	for _, part := range slices.Clone(parts) {
 		for _, volume := range SnapshotGroup(s, s.Instances.At(part.Key)) {
-			if volume.Managed && !slices.ContainsFunc(parts, func(p CutPart) bool { return p.Key == volume.Key }) {
+			if volume.Managed && !hasPart(parts, volume) {
 				parts = append(parts, partAlong(s, volume, now))
 			}
 		}

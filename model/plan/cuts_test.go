@@ -225,6 +225,16 @@ func TestScheduledCut(t *testing.T) {
 	}
 }
 
+func TestAskedCutTakesProtectedStoresAlong(t *testing.T) {
+	t.Parallel()
+	for rows, want := range map[string]int{"": 1, "copies = 2": 2, `every = "24h"`: 2} {
+		a := newAlbum(t, "", rows)
+		if parts := plan.AskedCut(a.S, a.Instance("files"), nil, a.now); len(parts) != want {
+			t.Errorf("with %q: %+v", rows, parts)
+		}
+	}
+}
+
 func TestMoveIsFollowedByACut(t *testing.T) {
 	t.Parallel()
 	a := newAlbum(t, hourlyWithCopy, hourlyWithCopy)

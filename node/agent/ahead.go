@@ -113,7 +113,7 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 	}
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
 	if reconcile.IsRestoring(s, r.System) {
-		q.Parts = plan.AskedCut(s, r, nil, time.Now())
+		q.Parts = plan.GroupCut(s, r, time.Now())
 	} else {
 		q.Parts = plan.AheadCut(s, r, time.Now())
 	}

@@ -187,7 +187,9 @@ func (c *nodeCut) meet(ctx context.Context, step rpc.CutStep) {
 func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
 	s := c.agent.cfg.Replica.State()
 	r := x.instance
-	if isUnasked := x.why == plan.WhySecondCopy || x.part.Kind == state.SnapshotBystander; isUnasked && !c.isCause(x) {
+	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.AskedInterval(s, r.System, r.Service) == 0
+	isExtra := hasOnlyDefaults && x.part.Kind == state.SnapshotBystander
+	if isUnasked := x.why == plan.WhySecondCopy || isExtra; isUnasked && !c.isCause(x) {
 		if err := c.room(); err != nil {
 			return err
 		}
@@ -242,8 +244,9 @@ func (c *nodeCut) methodFor(ctx context.Context, s *state.State, x *cutStore) cu
 		freezes = s.Policy(r.System, r.Service).Freeze
 	}
 	isForAnUpgrade := c.request.Before > 0 // of another service, which stops no program
+	isImageAlong := r.Spec.Launch.Image && !x.part.Wanted
 	switch {
-	case freezes || isForAnUpgrade || reconcile.StaysDown(r.InstanceSpec, c.agent.own.process(r.Key)): // a stop would forget its exit
+	case freezes || isForAnUpgrade || isImageAlong || reconcile.StaysDown(r.InstanceSpec, c.agent.own.process(r.Key)): // a stop would forget its exit
 		return byFreeze
 	case c.isOfOneStore():
 		return byStop
