@@ -34,7 +34,7 @@ func LastJudged(s *state.State, component string) (state.Snapshot, bool) {
 // DueVerification returns the snapshot of an instance's state that its node should verify now.
 func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Snapshot, bool) {
 	settled := r.Phase == state.Sleeping || r.Phase == state.Active && (r.Slept || passed(verifyAfterStart, r.At, now))
-	if s.Version < state.VerificationVersion || !r.Managed || r.Obsolete || !settled {
+	if s.Version < state.VerificationVersion || !r.Managed || r.Obsolete || !settled || isUpdating(s, r.System, now) {
 		return state.Snapshot{}, false
 	}
 	snaps := slices.DeleteFunc(s.ComponentSnapshots(r.CustodyKey()), func(snap state.Snapshot) bool { return snap.Kind().IsStray() })
@@ -55,6 +55,15 @@ func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Sna
 	}
 	good, ok := s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return !snap.Bad() })
 	return good, ok && newest.Bad() && good.Verification.Verdict == "" // a restore will need to know the last good one
+}
+
+// isUpdating reports whether a deployment of the system has just begun. Verifying the snapshots ahead of it would lengthen its outage.
+func isUpdating(s *state.State, system string, now time.Time) bool {
+	const atMost = 5 * time.Minute
+	sys := s.Systems.At(system)
+	in, _ := s.Intent(system, sys.Intent)
+	g, _ := s.Generation(system, sys.Generation)
+	return in.Outcome == state.Running && !passed(atMost, g.At, now)
 }
 
 // verdictLasts returns for how long the verdict on one snapshot stands for the newest one too.

@@ -83,3 +83,18 @@ func TestVerdictsFollowTheContent(t *testing.T) {
 		t.Error("a node judges the snapshot of a service that it does not run")
 	}
 }
+
+func TestVerificationWaitsForAnUpdate(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	db := modeltest.Service("db", "state {}")
+	c.Run(db)
+	c.AddSnapshot("db", state.Snapshot{ID: "ahead"})
+	c.Deploy(db + modeltest.Service("web", ""))
+	for after, want := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
+		if _, due := plan.DueVerification(c.S, c.Instance("db"), modeltest.Epoch.Add(after)); due != want {
+			t.Errorf("after %v: due %v", after, due)
+		}
+	}
+}
