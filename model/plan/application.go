@@ -64,12 +64,11 @@ func StoresOf(s *state.State, system, service string) (stores []state.Instance) 
 }
 
 // OfOneMoment returns a snapshot for each of first, which are those that some stores of a system would get alone. As far as the
-// catalogue allows, they are of one cut. such accepts those that may take the place of a first one; nil accepts all.
-func OfOneMoment(s *state.State, first []state.Snapshot, such func(state.Snapshot) bool) []state.Snapshot {
+// catalogue allows, they are of one cut.
+func OfOneMoment(s *state.State, first []state.Snapshot) []state.Snapshot {
 	stores := make([]state.Candidates, len(first))
 	for i, snap := range first {
-		all := state.CandidatesOf(snap, s.ComponentSnapshots(snap.CustodyKey()), 0)
-		stores[i] = slices.DeleteFunc(all, func(x state.Snapshot) bool { return x.Generation != snap.Generation && such != nil && !such(x) })
+		stores[i] = state.CandidatesOf(snap, s.ComponentSnapshots(snap.CustodyKey()), 0)
 	}
 	return state.OfOneMoment(stores)
 }

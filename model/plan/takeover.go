@@ -131,7 +131,10 @@ func byHand(s *state.State, key, holder string) string {
 	system, service, _ := state.SplitCustodyKey(key)
 	stranded := 0
 	for component, held := range s.Custody.Refs(system + "/") {
-		if _, hasCopy := s.Copies(component).Best(state.Copy.Loads); held.Node == holder && held.Carrier == "" && hasCopy {
+		if held.Node != holder || held.Carrier != "" {
+			continue
+		}
+		if _, hasCopy := s.Copies(component).Best(state.Copy.Loads); hasCopy {
 			stranded++
 		}
 	}

@@ -67,7 +67,7 @@ func newestCut(s *state.State, all []RestoreRequest) []state.Snapshot {
 			first = append(first, snap)
 		}
 	}
-	return slices.DeleteFunc(plan.OfOneMoment(s, first, nil), func(x state.Snapshot) bool { return x.Cut.At.IsZero() })
+	return slices.DeleteFunc(plan.OfOneMoment(s, first), func(x state.Snapshot) bool { return x.Cut.At.IsZero() })
 }
 
 func namedCut(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
