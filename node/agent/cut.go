@@ -167,11 +167,7 @@ func (c *nodeCut) meet(ctx context.Context, step rpc.CutStep) {
 			}
 		}
 	}
-	if step >= rpc.CutHeld { // the lead may die while programs wait
-		patience := frozenPatience
-		if step == rpc.CutHeld {
-			patience = heldPatience
-		}
+	if patience := patienceAt(step); patience > 0 { // the lead may die while programs wait
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, patience+time.Second)
 		defer cancel()

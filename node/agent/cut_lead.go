@@ -29,6 +29,17 @@ const (
 	recordPatience = 2 * time.Second
 )
 
+// patienceAt returns how long any node waits for the others at a step; 0: without a limit.
+func patienceAt(step rpc.CutStep) time.Duration {
+	switch {
+	case step > rpc.CutHeld:
+		return frozenPatience
+	case step == rpc.CutHeld:
+		return heldPatience
+	}
+	return 0
+}
+
 // meeting is barrier.meet for one node.
 type meeting func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error)
 
@@ -88,15 +99,10 @@ func (a *Agent) newBarrier(s *state.State, q rpc.CutRequest) (_ *barrier, nodes 
 	slices.Sort(b.cut.Stores)
 	b.moment = func() time.Time { return plan.NextMoment(a.cfg.Replica.State(), q.System, time.Now()) }
 	b.patience = func(node string, step rpc.CutStep) time.Duration {
-		switch {
-		case step > rpc.CutHeld:
-			return frozenPatience
-		case step == rpc.CutHeld:
-			return heldPatience
-		case node == a.cfg.Node && !q.ForAll:
+		if step == rpc.CutWarm && node == a.cfg.Node && !q.ForAll {
 			return min(max(q.Every/2, leastWarmPatience), warmPatience)
 		}
-		return 0
+		return patienceAt(step)
 	}
 	return b, state.SortedKeys(b.arrived)
 }
