@@ -92,6 +92,11 @@ type DrillBaseline struct {
 	Exempt []string `cbor:"3,keyasint,omitempty"`
 }
 
+// IsZero lets empty lists be encoded like none.
+func (b DrillBaseline) IsZero() bool {
+	return b.Setup == "" && len(b.Worked) == 0 && len(b.Exempt) == 0
+}
+
 // PastDrill is a drill with the name of its remote.
 type PastDrill struct {
 	Remote string `cbor:"1,keyasint"`
