@@ -54,6 +54,11 @@ type IngressPath struct {
 	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // of the package that is the only backend
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
 	UpstreamTLS    *UpstreamTLS      `cbor:"20,keyasint,omitempty" json:"upstream_tls,omitempty"`
+
+	// The rest is there since ApplicationVersion.
+
+	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // the service gets a request once its body has arrived
+	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // in progress at one instance; 0 = no limit
 }
 
 // IngressBackend is a port of a service, with its share of the requests.
