@@ -167,6 +167,8 @@ func pathRules(path api.IngressPath) string {
 	add(path.Affinity != "", "affinity by "+path.Affinity)
 	add(path.Compress, "compressed")
 	add(path.BufferRequests > 0, "buffers "+words.ByteSize(path.BufferRequests))
+	add(path.BufferUploads, "buffers uploads")
+	add(path.MaxRequests > 0, fmt.Sprintf("%d at a time", path.MaxRequests))
 	return strings.Join(rules, "; ")
 }
 

@@ -33,7 +33,7 @@ func (r *reader) bufferRequests(a *attribute, inherited int64) int64 {
 	size := r.bodySize(a, optionOff, inherited)
 	if a != nil && size > state.MaxBufferedRequest {
 		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "%dMiB" or less. It does not limit bodies that declare their length.`, state.MaxBufferedRequest>>20),
-			"buffer_requests is too large: the bodies are kept in memory")
+			"buffer_requests is too large: a node must have room for whole bodies")
 	}
 	return size
 }

@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	maxWeight         = 1_000_000
-	permanentRedirect = 308
-	protocolGRPC      = "grpc" // another name for h2c
-	destinationHint   = `Add service = "NAME", weights, files, upstream or redirect.`
+	maxWeight          = 1_000_000
+	highestMaxRequests = 100_000
+	permanentRedirect  = 308
+	protocolGRPC       = "grpc" // another name for h2c
+	destinationHint    = `Add service = "NAME", weights, files, upstream or redirect.`
 )
 
 // ingressPaths reads the path blocks, and the ingress's own attributes as the path "/". Each inherits from the nearest
@@ -115,6 +116,8 @@ func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath
 	out.Affinity = r.affinity(c.has("affinity"), out.Affinity)
 	out.Compress = r.boolOf(c.has("compress"), out.Compress)
 	out.BufferRequests = r.bufferRequests(c.has("buffer_requests"), out.BufferRequests)
+	out.BufferUploads = r.boolOf(c.has("buffer_uploads"), out.BufferUploads)
+	out.MaxRequests = r.intOf(c.has("max_requests"), 0, highestMaxRequests, out.MaxRequests)
 	out.RequestHeaders = r.requestHeaders(c.has("request_headers"), out.RequestHeaders)
 	out.StripPrefix = r.boolOf(c.has("strip_prefix"), false)
 	out.IdleTimeout = r.durationOf(c.has("idle_timeout"), time.Second, 24*time.Hour, out.IdleTimeout)

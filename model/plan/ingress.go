@@ -31,6 +31,8 @@ func ingresses(m *config.Model, excluded []string) (out []state.Ingress) {
 
 func leadsSomewhere(p state.IngressPath) bool { return len(p.Backends) > 0 || p.Upstream != "" }
 
+func shieldsService(p state.IngressPath) bool { return p.BufferUploads || p.MaxRequests > 0 }
+
 // withHairpins fills in the default. An ingress that was deployed without one stays so: its services may rely on what DNS says.
 func withHairpins(s *state.State, system string, ingresses []state.Ingress) []state.Ingress {
 	ingresses = slices.Clone(ingresses)
@@ -75,6 +77,10 @@ func (c *composer) checkIngresses() {
 		}
 		if s.Version < state.ProxyOptionsVersion && in.HasProxyOptions() {
 			c.fail(in.Range, fmt.Sprintf("ingress %s has options that not all nodes support yet", in.Name()), upgradeHint)
+			return
+		}
+		if s.Version < state.ApplicationVersion && slices.ContainsFunc(in.Paths, shieldsService) {
+			c.fail(in.Range, fmt.Sprintf("ingress %s has buffer_uploads or max_requests, which not all nodes support yet", in.Name()), upgradeHint)
 			return
 		}
 		c.checkUpstreams(in)

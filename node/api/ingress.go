@@ -46,6 +46,8 @@ type IngressPath struct {
 	Affinity       string           `json:"affinity,omitempty"`     // cookie|address
 	Compress       bool             `json:"compress,omitempty"`
 	BufferRequests int64            `json:"buffer_requests,omitempty"` // bytes
+	BufferUploads  bool             `json:"buffer_uploads,omitempty"`
+	MaxRequests    int              `json:"max_requests,omitempty"` // in progress at one instance
 }
 
 // IngressBackend is a service that gets requests.

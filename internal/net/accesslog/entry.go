@@ -33,6 +33,11 @@ type Entry struct {
 	Upstream      string  `json:"upstream,omitempty"` // the id of the node that got the request
 	Retries       int     `json:"retries,omitempty"`
 	Failure       Failure `json:"failure,omitempty"`
+	// Wait is how long it was the service's turn, until its response began or the client left. The time in the queue of
+	// max_requests counts, and the time in which the client sent does not.
+	Wait time.Duration `json:"wait,omitempty"`
+	// Occupied is how long the instance waited for the client to send a body that was not spooled.
+	Occupied time.Duration `json:"-"`
 }
 
 // StatusClientLeft is the status of a request whose client left before the response began. The number is nginx's.

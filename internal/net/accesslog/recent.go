@@ -32,6 +32,10 @@ type Recent struct {
 type Waiter interface {
 	// Waited returns for how long it has been the service's turn; 0 while the client sends.
 	Waited() time.Duration
+	// Occupying returns Entry.Occupied so far while the upload is in progress, and 0 after it.
+	Occupying() time.Duration
+	// Request says what was asked for. A page is what a browser navigates to.
+	Request() (method, path string, isPage bool)
 }
 
 type destination struct{ system, service, upstream string }

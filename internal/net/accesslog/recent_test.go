@@ -44,6 +44,10 @@ type waiter struct{ waited time.Duration }
 
 func (w *waiter) Waited() time.Duration { return w.waited }
 
+func (w *waiter) Occupying() time.Duration { return 0 }
+
+func (w *waiter) Request() (method, path string, isPage bool) { return "GET", "/", true }
+
 func TestUnanswered(t *testing.T) {
 	t.Parallel()
 	var r Recent

@@ -58,6 +58,8 @@ type Path struct {
 	Files          *state.IngressFiles `json:"files,omitempty"`
 	Upstream       string              `json:"upstream,omitempty"`
 	UpstreamTLS    *state.UpstreamTLS  `json:"upstream_tls,omitempty"`
+	BufferUploads  bool                `json:"buffer_uploads,omitempty"`
+	MaxRequests    int                 `json:"max_requests,omitempty"`
 
 	// Packages has the tree ids of the versions of Files, the best first. The node may lack any of them.
 	Packages []string `json:"packages,omitempty"`
@@ -151,7 +153,7 @@ func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
 		Allow: networks(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
 		Exact: p.Exact, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,
-		Auth: p.Auth, Files: p.Files, Upstream: p.Upstream, UpstreamTLS: p.UpstreamTLS}
+		Auth: p.Auth, Files: p.Files, Upstream: p.Upstream, UpstreamTLS: p.UpstreamTLS, BufferUploads: p.BufferUploads, MaxRequests: p.MaxRequests}
 	for _, b := range p.Backends {
 		path.Backends = append(path.Backends, Backend{Target{System: system, Service: b.Service, Port: b.Port}, b.Weight})
 	}

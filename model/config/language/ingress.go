@@ -25,6 +25,8 @@ var requestAttributes = []Attribute{
 	{"request_headers", "headers to set in requests, also `Host`; `\"\"` removes one", `{ X-Tenant = "shop" }`, ""},
 	{"compress", "[compress](../reference/REQUESTS.md#compression) text with gzip or zstd", `true`, "`false`"},
 	{"buffer_requests", "[collect chunked bodies](../reference/REQUESTS.md#chunked-requests) up to this size, and tell the service their length", `"10MiB"`, "`\"off\"`"},
+	{"buffer_uploads", "the service gets a request only [once its body has arrived](../reference/REQUESTS.md#slow-clients)", `true`, "`false`"},
+	{"max_requests", "the most [requests in progress at one instance](../reference/REQUESTS.md#spikes); others wait in the ingress", `8`, "`0`: no limit"},
 	{"max_body", "the largest body of a request", `"10MiB"`, "`\"unlimited\"`"},
 	{"idle_timeout", "the longest silence within a request or its response", `"1h"`, "1 minute for a client, 5 until a response begins, then none"},
 }

@@ -42,6 +42,7 @@ type exchange struct {
 	cookies  []string      // for the response, whoever writes it
 	upstream *upstreamConn
 	watchdog watchdog
+	turn     turn
 	length   int64 // of the service's response, if it declares one
 	broken   bool  // the response has begun, and cannot be completed
 	received atomic.Int64

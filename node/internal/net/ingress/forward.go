@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -98,11 +97,8 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s.outside == "" {
 		x.chooseBackend(rule, &s)
 	}
-	slowIsUsual := rule.IdleTimeout > x.server.limits.response
-	if recent := &x.server.counters.recent; !slowIsUsual && s.outside == "" {
-		recent.Begin(&x.watchdog, x.entry.System, x.entry.Service)
-		defer func() { recent.End(&x.watchdog, x.request.Context().Err() != nil, time.Now()) }()
-	}
+	x.turn.begin(x)
+	defer x.turn.end()
 	response, err := x.send(r, &s, x.connect)
 	if x.entry.Upstream, x.entry.Retries = s.node, len(s.broke); err != nil {
 		return nil, err

@@ -22,6 +22,7 @@ type watchdog struct {
 	began    time.Time
 	doing    atomic.Uint32
 	last     atomic.Int64 // time from began to the last progress
+	read     atomic.Int64 // time in reads that have ended
 
 	mu      sync.Mutex    // guards the rest
 	timer   *time.Timer   // nil once stopped
@@ -51,12 +52,15 @@ func (w *watchdog) stop() {
 
 func (w *watchdog) progress() { w.last.Store(int64(time.Since(w.began))) }
 
-// Waited implements accesslog.Waiter.
-func (w *watchdog) Waited() time.Duration {
-	if w.doing.Load() != 0 {
-		return 0
+func (w *watchdog) silence() time.Duration { return time.Since(w.began) - time.Duration(w.last.Load()) }
+
+// timeReading returns for how long the exchange has waited for its client's body.
+func (w *watchdog) timeReading() time.Duration {
+	total := time.Duration(w.read.Load())
+	if w.doing.Load()&reading != 0 {
+		total += w.silence()
 	}
-	return time.Since(w.began) - time.Duration(w.last.Load())
+	return total
 }
 
 func (w *watchdog) enter(a activity) {
@@ -65,8 +69,12 @@ func (w *watchdog) enter(a activity) {
 }
 
 func (w *watchdog) leave(a activity) {
+	took := w.silence()
 	w.progress()
 	w.doing.And(^a)
+	if a == reading {
+		w.read.Add(int64(took))
+	}
 }
 
 func (w *watchdog) check() {
@@ -81,7 +89,7 @@ func (w *watchdog) check() {
 	if timeout == 0 {
 		return
 	}
-	if left := timeout - time.Since(w.began) + time.Duration(w.last.Load()); left > 0 {
+	if left := timeout - w.silence(); left > 0 {
 		w.timer.Reset(min(left, x.server.limits.client))
 		return
 	}

@@ -1,0 +1,69 @@
+package ingress
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// turn is the time from the search for an instance until its response begins. It implements accesslog.Waiter.
+type turn struct {
+	exchange   *exchange
+	began      time.Time
+	readBefore time.Duration
+	watched    bool
+}
+
+func (t *turn) begin(x *exchange) {
+	slowIsUsual := x.match.rule.IdleTimeout > x.server.limits.response
+	*t = turn{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReading(), watched: !slowIsUsual && x.entry.Service != ""}
+	if t.watched {
+		x.server.counters.recent.Begin(t, x.entry.System, x.entry.Service)
+	}
+}
+
+func (t *turn) end() {
+	x := t.exchange
+	now := time.Now()
+	x.entry.Wait = max(0, now.Sub(t.began)-t.timeReading())
+	x.entry.Occupied = t.occupied()
+	if t.watched {
+		x.server.counters.recent.End(t, x.request.Context().Err() != nil, now)
+	}
+}
+
+func (t *turn) timeReading() time.Duration { return t.exchange.watchdog.timeReading() - t.readBefore }
+
+func (t *turn) occupied() time.Duration {
+	if t.exchange.match.rule.Protocol == state.UpstreamH2C { // a stream of gRPC is no upload
+		return 0
+	}
+	return t.timeReading()
+}
+
+func (t *turn) Waited() time.Duration {
+	if w := &t.exchange.watchdog; w.doing.Load() == 0 {
+		return w.silence()
+	}
+	return 0
+}
+
+func (t *turn) Occupying() time.Duration {
+	if t.exchange.body.ended.Load() {
+		return 0
+	}
+	return t.occupied()
+}
+
+func (t *turn) Request() (method, path string, isPage bool) {
+	x := t.exchange
+	return x.entry.Method, x.entry.Path, isNavigation(x.request.Header)
+}
+
+func isNavigation(h http.Header) bool {
+	if mode := h.Get("Sec-Fetch-Mode"); mode != "" { // browsers send it only over HTTPS
+		return mode == "navigate"
+	}
+	return mentions(h["Accept"], "text/html")
+}
