@@ -10,14 +10,19 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // Measurement is what all processes of a start use.
 type Measurement struct {
-	ID     string        `json:"id"`
-	CPU    time.Duration `json:"cpu_ns"`           // since it began
-	Memory int64         `json:"memory,omitempty"` // anonymous and shared, in bytes; 0: not known
+	ID      string        `json:"id"`
+	CPU     time.Duration `json:"cpu_ns"`           // since it began
+	Memory  int64         `json:"memory,omitempty"` // anonymous and shared, in bytes; 0: not known
+	IO      int64         `json:"io,omitempty"`     // bytes read from and written to disks
+	Waits   confine.Waits `json:"waits,omitzero"`
+	System  string        `json:"system,omitempty"`
+	Service string        `json:"service,omitempty"`
 }
 
 // Measure returns what the starts use, and the traffic of the addresses that count it. A start that has ended in a
@@ -49,7 +54,7 @@ func (m *meter) keepLast(in *instance) {
 	m.endedMu.Lock()
 	defer m.endedMu.Unlock()
 	if ok && len(m.ended) < maxEnded {
-		m.ended = append(m.ended, Measurement{ID: in.spec.ID, CPU: cpu})
+		m.ended = append(m.ended, Measurement{ID: in.spec.ID, CPU: cpu, Waits: in.group.Waits(), System: in.spec.System, Service: in.spec.Service})
 	}
 }
 
@@ -107,18 +112,27 @@ func (k *keeper) live() (live []*instance) {
 	return live
 }
 
-// measure adds the memory to a start's processor time. Reading its processes is most of the cost, so that is left out
+// measure adds the rest to a start's processor time. Reading its processes is most of the cost, so that is left out
 // if a control group says that none of them has run.
 func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
-	if bytes, ok := in.group.Memory(); ok {
-		return Measurement{ID: in.spec.ID, CPU: cpu, Memory: bytes}
+	memory, counted := in.group.Memory()
+	last := in.last.Load()
+	if last == nil || last.CPU != cpu || !in.group.HoldsFamily() {
+		last = &Measurement{ID: in.spec.ID, CPU: cpu, Waits: in.group.Waits(), System: in.spec.System, Service: in.spec.Service}
+		members := pids()
+		for _, pid := range members {
+			last.IO += procfile.DiskBytes(procPath(pid, ""))
+		}
+		if !counted {
+			last.Memory = resident(members)
+		}
+		in.last.Store(last)
 	}
-	m := in.last.Load()
-	if m == nil || m.CPU != cpu || !in.group.HoldsFamily() {
-		m = &Measurement{ID: in.spec.ID, CPU: cpu, Memory: resident(pids())}
-		in.last.Store(m)
+	m := *last
+	if counted {
+		m.Memory = memory
 	}
-	return *m
+	return m
 }
 
 // resident estimates the memory of processes. They are taken to have all shared memory in common, and no other.

@@ -1,4 +1,4 @@
-// Package cgroup finds the control groups of a process.
+// Package cgroup finds the control groups of a process, and reads how long they have waited.
 package cgroup
 
 import (

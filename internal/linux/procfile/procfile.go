@@ -38,3 +38,20 @@ func Figure(text []byte, name string) (int64, bool) {
 	}
 	return 0, false
 }
+
+// Number returns the content of a file that has one number.
+func Number(path string) (int64, bool) {
+	var buf [32]byte
+	n, err := strconv.ParseInt(string(bytes.TrimSpace(Read(buf[:], path))), 10, 64)
+	return n, err == nil
+}
+
+// DiskBytes returns what the process or thread with that directory has read from and written to disks. A process
+// inherits the counts of the children that it has waited for.
+func DiskBytes(dir string) int64 {
+	var buf [256]byte
+	text := Read(buf[:], dir+"/io")
+	read, _ := Figure(text, "read_bytes:")
+	written, _ := Figure(text, "write_bytes:")
+	return read + written
+}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -15,13 +16,24 @@ type Counters struct {
 	Starts   []Start
 	Traffic  map[int]api.Traffic // by port
 	Restarts map[string]int      // by instance
+	Kills    []health.Kill       // all of the last health.PressureSpan, the newest first
+	Own      []int               // the process ids of keeper and proxy; 0: none runs
 }
 
-// Start is one run of an instance's program.
+// Start is one run of a program: of an instance, a replica, a one-off, a build, a verification or a drill. Its counters only rise.
 type Start struct {
 	ID, Instance string
 	CPU          time.Duration
 	Memory       int64 // 0: not known
+	IO           int64 // bytes read from and written to disks
+
+	// These say whose it is, if State has no such Instance.
+	Work            health.Work // "": a service's
+	System, Service string
+
+	Throttled     time.Duration // by its own quota
+	MemoryStall   time.Duration
+	AtMemoryLimit bool // its own
 }
 
 // Service names a service.

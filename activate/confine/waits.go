@@ -1,0 +1,35 @@
+package confine
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
+)
+
+// Waits tell a group that is held back by its own limits from one on a starved machine.
+type Waits struct {
+	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // by its own quota
+	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // of some of its tasks
+	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // its own, with cached files
+}
+
+// Waits returns the totals since the group was made. What the kernel does not count is 0.
+func (g *Group) Waits() (w Waits) {
+	if g.limits.CPU > 0 && g.has("cpu") {
+		w.Throttled = cgroup.Throttled(cmp.Or(g.old["cpu"], g.dir)).Time
+	}
+	if g.HoldsFamily() {
+		w.MemoryStall, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)
+	}
+	if w.MemoryStall > 0 && g.limits.Memory > 0 {
+		file := g.dir + "/memory.current"
+		if old := g.old["memory"]; old != "" {
+			file = old + "/memory.usage_in_bytes"
+		}
+		charged, _ := procfile.Number(file)
+		w.AtMemoryLimit = charged >= g.limits.Memory/10*9
+	}
+	return w
+}
