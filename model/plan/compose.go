@@ -41,6 +41,8 @@ type Compose struct {
 	Scaled map[string]int
 	// JustDown has the ids of down nodes that may be back in a moment. No healthy instance is replaced because of them.
 	JustDown []string
+	// Memory steers instances that need a new node.
+	Memory MemoryUse
 }
 
 // Manifest is all instances of one generation, with what it reserves.

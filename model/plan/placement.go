@@ -134,6 +134,7 @@ func (l *layout) poseNodes(costAttribute string) {
 			n.Capacity[d], _ = quantity.Parse(info.Attributes[name].Text) // a value that is no amount counts as 0
 		}
 		n.Cost, _ = quantity.Parse(info.Attributes[costAttribute].Text)
+		n.Headroom = l.in.Memory.headroom(id)
 		l.problem.Nodes[k] = n
 	}
 	for _, r := range l.in.State.Instances.All() { // other systems share the nodes
@@ -165,6 +166,7 @@ func (l *layout) poseItem(i int) {
 	}
 	for _, s := range u.services {
 		it.Weight = min(it.Weight+l.weight(s), math.MaxInt32)
+		it.Footprint += l.in.Memory.footprint(l.in.System, s.Name)
 	}
 	l.problem.Items[i] = it
 	if g := l.bound[u.services[0].Name]; g == nil || g.single {

@@ -20,12 +20,18 @@ func AdaptationBy(parse config.Parser, s *state.State, in state.Intent) (Plan, c
 
 // Repair is AdaptationBy for a leader, which knows what nodes have only just gone down: see Compose.JustDown.
 func Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
+	return MemoryUse(nil).Repair(parse, s, in, justDown)
+}
+
+// Repair is the function Repair, and prefers nodes with enough free memory.
+func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
 	model, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Plan{}, diags
 	}
 	again := composeParsed(s, in, model)
 	again.JustDown = justDown
+	again.Memory = u
 	m, diags := again.Run()
 	if diags.HasErrors() {
 		return Plan{}, diags

@@ -34,6 +34,8 @@ type View struct {
 	Elected time.Time
 	// Parse parses the source of an intent, perhaps with a cache; nil means config.ParseKnown.
 	Parse config.Parser
+	// Memory is what the nodes have last measured; nil if that is not known.
+	Memory plan.MemoryUse
 }
 
 // DownAfter returns how long a node must be silent before it is marked down.
@@ -470,7 +472,7 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if d.justComposed(sys) {
 		return false
 	}
-	p, diags := plan.Repair(d.v.parser(), d.s, in, justDown)
+	p, diags := d.v.Memory.Repair(d.v.parser(), d.s, in, justDown)
 	if diags.HasErrors() {
 		d.stuckRunning(sys, in, "composing for the nodes that are left: "+diags.Error())
 		return false

@@ -53,7 +53,7 @@ func (d *decision) homecomings(cmds []state.Command) []state.Command {
 	then := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Down, n.Fenced, n.Off = false, false, false; return n }, back...)
 	for _, name := range state.SortedKeys(systems) {
 		in, _ := d.s.Intent(name, d.s.Systems.At(name).Intent)
-		if p, diags := plan.Repair(d.v.parser(), then, in, d.justDown()); !diags.HasErrors() && !p.Empty() {
+		if p, diags := d.v.Memory.Repair(d.v.parser(), then, in, d.justDown()); !diags.HasErrors() && !p.Empty() {
 			d.proposeAdaptation(in, p)
 		}
 	}
@@ -61,6 +61,7 @@ func (d *decision) homecomings(cmds []state.Command) []state.Command {
 }
 
 func (d *decision) proposeAdaptation(in state.Intent, p plan.Plan) {
+	d.v.Memory = d.v.Memory.After(p)                                  // the next system finds less
 	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the intent has its source and packages already
 		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

@@ -61,6 +61,8 @@ type Config struct {
 	Reach func(ctx context.Context, witness, node string) error
 	// Uploading returns the keys of the snapshots that must stay until a backup has ended. Optional.
 	Uploading func() map[string]bool
+	// Memory returns what the nodes have last measured. Optional.
+	Memory func() plan.MemoryUse
 }
 
 // Leader is on every node, and does its work while that node leads.
@@ -98,6 +100,9 @@ func (l *Leader) decide(ctx context.Context, w *watchman) {
 	for ctx.Err() == nil {
 		s, view := l.cfg.Replica.State(), w.view()
 		view.Elected = elected
+		if l.cfg.Memory != nil {
+			view.Memory = l.cfg.Memory()
+		}
 		cmds, next, wake := reconcile.Decide(s, view, memory, time.Now()) // not UTC, which drops the monotonic clock that leases need
 		if len(cmds) == 0 {
 			memory = next

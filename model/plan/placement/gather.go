@@ -45,7 +45,7 @@ func (s *Solver) gatherOnce(set, open []int) bool {
 	if len(best) == 0 {
 		return false
 	}
-	n, _, _ := s.spread(open[0], best)
+	n, _, _ := s.spread(open[0], s.roomiest(best, open...))
 	for _, i := range s.putFitting(open, n) {
 		s.explain(i, n, "its application stays together, because its data cannot fail over", func(int) string { return "its application is on " + s.name(n) })
 	}

@@ -77,6 +77,8 @@ type Node struct {
 	Used     []int64 // capacity that is in use outside of this problem; nil: none
 	Load     int     // instances outside of this problem
 	Cost     int64   // of using it at all
+	// Headroom is the memory that was measured to be free. It only steers Spread, and only for items with a Footprint.
+	Headroom int64
 }
 
 // Item is a service to place, or several that must be on one node.
@@ -96,6 +98,8 @@ type Item struct {
 	Avoided  []int // nodes to which Together does not draw it
 	// Weight is the cost of moving a copy, at least 1.
 	Weight int64
+	// Footprint is the memory that a copy was measured to use; 0 = not known.
+	Footprint int64
 }
 
 func (it *Item) demand(node int) []int64 {

@@ -14,6 +14,7 @@ type Solver struct {
 	free  [][]int64 // by node and dimension
 	load  []int     // by node: instances
 	used  []int     // by node: copies of items
+	added []int64   // by node: the footprints of the copies that are new there
 	last  int       // node that was chosen last; -1
 
 	wanted  map[int]bool // items whose choices are to be explained; nil: none
@@ -30,7 +31,7 @@ type rule struct{ other, domain int }
 func New(p *Problem) *Solver {
 	s := &Solver{p: p, rules: make([][]rule, len(p.Items)), links: make([][]int, len(p.Items)), where: make([][]int, len(p.Items)),
 		free: make([][]int64, len(p.Nodes)), load: make([]int, len(p.Nodes)), used: make([]int, len(p.Nodes)), last: -1,
-		reasons: map[int]map[int]string{}, moved: map[int]string{}}
+		reasons: map[int]map[int]string{}, moved: map[int]string{}, added: make([]int64, len(p.Nodes))}
 	for n, node := range p.Nodes {
 		s.nodeRnk = append(s.nodeRnk, ranking(node.ID))
 		s.load[n] = node.Load
@@ -268,6 +269,9 @@ func (s *Solver) take(i, n, sign int) {
 	it := &s.p.Items[i]
 	s.load[n] += sign * it.Size
 	s.used[n] += sign
+	if it.Footprint > 0 && !slices.Contains(it.Previous, n) {
+		s.added[n] += int64(sign) * it.Footprint
+	}
 	for d, want := range it.demand(n) {
 		s.free[n][d] -= int64(sign) * want
 	}

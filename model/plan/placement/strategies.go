@@ -24,6 +24,7 @@ func (s *Solver) chooser() chooser {
 
 // spread takes the node with the fewest instances; copies of one item go to different zones first. Ties by rank.
 func (s *Solver) spread(i int, options []int) (int, string, func(int) string) {
+	options = s.roomiest(options, i)
 	best, inZone := options[0], s.inZone(i, options[0])
 	for _, n := range options[1:] {
 		z := s.inZone(i, n)
@@ -40,6 +41,20 @@ func (s *Solver) spread(i int, options []int) (int, string, func(int) string) {
 		}
 		return "it has as few instances as " + s.name(best) + ", and a lower rank for this service"
 	}
+}
+
+// roomiest returns those of the nodes that have the headroom for items, or else lack the least.
+func (s *Solver) roomiest(nodes []int, items ...int) []int {
+	var footprint int64
+	for _, i := range items {
+		footprint += s.p.Items[i].Footprint
+	}
+	if footprint == 0 {
+		return nodes
+	}
+	lack := func(n int) int64 { return max(0, footprint+s.added[n]-s.p.Nodes[n].Headroom) }
+	least := lack(slices.MinFunc(nodes, func(a, b int) int { return cmp.Compare(lack(a), lack(b)) }))
+	return slices.DeleteFunc(slices.Clone(nodes), func(n int) bool { return lack(n) > least })
 }
 
 // inZone counts the copies of an item in the zone of a node: the first domain, where there is one.
