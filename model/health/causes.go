@@ -48,13 +48,19 @@ func (e *examination) attribute() {
 		}
 	}
 	for p := range direct {
-		p.Cause = new(*root(p))
+		cause := root(p)
+		if cause.Code == NodeStarved { // now somebody suffers from it
+			cause.Severity = Warning
+		}
+		p.Cause = new(*cause)
 	}
 }
 
 // causeOf returns the problem from which p follows directly; nil if there is none.
 func (q inquiry) causeOf(p Problem) *Problem {
 	switch p.Code {
+	case NodeDown:
+		return q.starvation(p.Node, Memory, Processor)
 	case QuorumAtRisk:
 		return first(slices.Sorted(slices.Values(q.seen.Voters)), q.absence)
 	case ServiceUnavailable, ServiceWaiting, InstancesMissing:
@@ -64,9 +70,9 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		_, gaps := q.count(p.System, p.Service, q.seen.Systems[p.System])
 		return causeOfGaps(gaps, func(g gap) *Problem { return q.causeOfGap(p, g) })
 	case InstanceFailed, InstanceCrashing, InstanceUnhealthy:
-		return cmp.Or(q.find(topic{system: p.System, service: p.Service}, PrimaryFailing), q.outage(p.System, q.needs(p.System, p.Service)))
-	case RequestsFailing:
-		return q.outage(p.System, []string{p.Service})
+		return cmp.Or(q.find(topic{system: p.System, service: p.Service}, PrimaryFailing), q.killer(p), q.outage(p.System, q.needs(p.System, p.Service)), q.brake(p))
+	case RequestsFailing, SiteSlow:
+		return cmp.Or(q.outage(p.System, []string{p.Service}), q.killer(p), q.brake(p))
 	case HostUnreachable:
 		return cmp.Or(q.find(topic{node: p.Node}, nodeAbsent...), q.causeOfHost(p))
 	case DeploymentStuck:
@@ -78,9 +84,10 @@ func (q inquiry) causeOf(p Problem) *Problem {
 		return q.causeOfShortage(p)
 	case PrimaryFailing:
 		_, all := q.server(p)
-		return q.find(topic{node: q.s.NodeName(all.Primary)}, NodeSick)
+		node := q.s.NodeName(all.Primary)
+		return cmp.Or(q.find(topic{node: node}, NodeSick), q.starvation(node, Memory))
 	case ReplicaFailing, SnapshotFailing, ArchiveStuck:
-		return q.find(topic{node: p.Node}, NodeDown, NodeUnreachable, NodeSick)
+		return cmp.Or(q.find(topic{node: p.Node}, NodeDown, NodeUnreachable, NodeSick), q.killer(p))
 	case SnapshotOverdue, PortUnanswered:
 		return q.find(topic{node: p.Node}, nodeAbsent...)
 	case CopiesMissing:
@@ -145,10 +152,60 @@ func (q inquiry) absence(id string) *Problem {
 	return q.find(topic{node: q.s.Nodes.At(id).Name}, nodeAbsent...)
 }
 
+// starvation returns the problem that says that a node lacks one of the resources.
+func (q inquiry) starvation(node string, resources ...Resource) *Problem {
+	for _, r := range resources {
+		for _, p := range q.about[topic{code: NodeStarved, node: node}] {
+			if p.Subject == string(r) {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+// killer returns the problem for which processes of p's service have just been killed.
+func (q inquiry) killer(p Problem) *Problem {
+	return first(state.SortedKeys(q.seen.Pressures), func(id string) *Problem {
+		node := q.s.NodeName(id)
+		for _, k := range q.seen.Pressures[id].Kills {
+			switch {
+			case p.Node != "" && p.Node != node, !k.Victim.is(p.System, p.Service), k.Age > killMatters:
+			case k.Limit > 0:
+				return q.find(topic{system: p.System, service: p.Service, node: node}, MemoryLimitHit)
+			default:
+				return q.starvation(node, Memory)
+			}
+		}
+		return nil
+	})
+}
+
+// brake returns the starvation of a node for which p's service waits.
+func (q inquiry) brake(p Problem) *Problem {
+	if !p.timesOut {
+		return nil
+	}
+	return first(q.nodesBehind(p), func(id string) *Problem { return q.starvation(q.s.NodeName(id), Memory, Processor, Disk) })
+}
+
+// nodesBehind returns the ids of the nodes of p's service, and then of those that it depends on.
+func (e *examination) nodesBehind(p Problem) (ids []string) {
+	for _, service := range append([]string{p.Service}, e.needs(p.System, p.Service)...) {
+		for _, r := range e.s.ServiceInstances(p.System, service) {
+			isOtherInstance := service == p.Service && p.Node != "" && e.s.NodeName(r.Node) != p.Node
+			if !isOtherInstance && r.Phase == state.Active && !slices.Contains(ids, r.Node) {
+				ids = append(ids, r.Node)
+			}
+		}
+	}
+	return ids
+}
+
 // needs returns the services that the instances of a service depend on.
-func (q inquiry) needs(system, service string) (services []string) {
-	for _, r := range q.s.ServiceInstances(system, service) {
-		services = append(services, dependencies(q.s, r)...)
+func (e *examination) needs(system, service string) (services []string) {
+	for _, r := range e.s.ServiceInstances(system, service) {
+		services = append(services, dependencies(e.s, r)...)
 	}
 	slices.Sort(services)
 	return slices.Compact(services)

@@ -22,6 +22,7 @@ const (
 	NodeUnreachable    Code = "node_unreachable"
 	NodeAway           Code = "node_away"
 	NodeSick           Code = "node_sick"
+	NodeStarved        Code = "node_starved"
 	DiskFilling        Code = "disk_filling"
 	NodeFaulty         Code = "node_faulty"
 	KeeperOutdated     Code = "keeper_outdated"
@@ -33,6 +34,7 @@ const (
 	InstanceCrashing   Code = "instance_crashing"
 	InstanceUnhealthy  Code = "instance_unhealthy"
 	InstanceFailed     Code = "instance_failed"
+	MemoryLimitHit     Code = "memory_limit_hit"
 	PortUnanswered     Code = "port_unanswered"
 	NodesUnequipped    Code = "nodes_unequipped"
 
@@ -81,6 +83,7 @@ const (
 	IngressPortTaken Code = "ingress_port_taken"
 	HostUnreachable  Code = "host_unreachable"
 	RequestsFailing  Code = "requests_failing"
+	SiteSlow         Code = "site_slow"
 
 	DNSUpdateFailing       Code = "dns_update_failing"
 	DNSRecordsForeign      Code = "dns_records_foreign"
@@ -115,6 +118,7 @@ var severities = map[Code]Severity{
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
 	DataLost: Critical, WritesLost: Warning,
+	NodeStarved: Warning, MemoryLimitHit: Warning, SiteSlow: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info, CopiesMissing: Warning,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
@@ -139,6 +143,8 @@ type Problem struct {
 	Hint     string // a command, without --system: package hint adds that
 	// Cause is the problem of the same list from which this one follows; nil if none is known. A cause has no Cause itself.
 	Cause *Problem
+
+	timesOut bool // something takes too long, as on a starved node
 }
 
 // Observations is what a node knows besides State.
@@ -163,6 +169,8 @@ type Observations struct {
 	Proxies map[string]Proxy
 	// Requests has the requests to published services, by RequestAges.
 	Requests Tallies
+	// Pressures has the last report of each node, by id; also of one that has fallen silent since.
+	Pressures map[string]HeardPressure
 	// Lags and ReplicaObstacles are by the custody key of a server. An obstacle says why one node cannot have a replica.
 	Lags             map[string]Lags
 	ReplicaObstacles map[string][]string
@@ -191,6 +199,8 @@ type Instance struct {
 	SnapshotFailure string
 	// Progressing says that its start takes long because of work on data.
 	Progressing bool
+	// TimesOut says that its health check gets no answer in time, rather than a bad one.
+	TimesOut bool
 }
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.
@@ -202,6 +212,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	e.checkTokens()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)
+		e.checkPressure(n)
 	}
 	for system, wanted := range seen.Systems {
 		e.checkSystem(system, wanted)
@@ -213,12 +224,15 @@ func Problems(s *state.State, seen Observations) []Problem {
 	for _, r := range s.Remotes.All() {
 		e.checkRemote(r)
 	}
-	slices.SortFunc(e.found, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
-			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
-	})
+	slices.SortFunc(e.found, compareProblems)
 	e.attribute()
+	slices.SortFunc(e.found, compareProblems) // a cause may have become more urgent
 	return e.found
+}
+
+func compareProblems(a, b Problem) int {
+	return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
+		cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
 }
 
 type examination struct {

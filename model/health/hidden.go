@@ -22,6 +22,7 @@ var displacedBy = map[Code][]Code{
 	Unprotected:        {WritesBlocked, PrimaryFailing, ServiceUnavailable, ServiceWaiting},
 	WritesBlocked:      {PrimaryFailing, ServiceUnavailable, ServiceWaiting},
 	DrillOverdue:       {DrillUntried},
+	SiteSlow:           {RequestsFailing},
 
 	CertificateExpiring: {CertificateExpired},
 }
@@ -58,6 +59,8 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			return clocksDiffer
 		case Code(a.Code) == HostUnreachable: // State tells of it, and not its node
 			return false
+		case (Code(a.Code) == RequestsFailing || Code(a.Code) == SiteSlow) && lacksRequests(s, seen, a.System):
+			return true
 		case a.Service == "" || Code(a.Code) == PortUnanswered:
 			return member && silent(id)
 		}
@@ -68,4 +71,15 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			return !s.Nodes.At(r.Node).Down && silent(r.Node) // such an instance counts as serving
 		})
 	}
+}
+
+// lacksRequests reports whether a node that is up and lets visitors in to a system has not said how they fare.
+func lacksRequests(s *state.State, seen Observations, system string) bool {
+	for id := range seen.Unheard {
+		n := s.Nodes.At(id)
+		if !n.Down && slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return in.ServedBy(n) }) {
+			return true
+		}
+	}
+	return false
 }

@@ -2,101 +2,19 @@ package health
 
 import (
 	"fmt"
-	"math"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// Tally counts the requests that the ingress has passed to a service, or could not.
-type Tally struct {
-	Requests int `json:"requests,omitempty"`
-	Failed   int `json:"failed,omitempty"`
-	// Unanswered ones have waited for HangsAfter and still do, or their clients have given up. Requests need not include them.
-	Unanswered int `json:"unanswered,omitempty"`
-}
-
-// TallySpan is how long a proxy remembers requests.
-const TallySpan = 5 * time.Minute
-
-// HangsAfter is how long a request may wait for the beginning of its response, before it counts as unanswered.
-const HangsAfter = 10 * time.Second
-
-// TallyQuery asks the proxies for recent requests. It has ages and no times, because the nodes' clocks may differ.
-type TallyQuery struct {
-	System   string `json:"system,omitempty"`   // "" = all
-	Service  string `json:"service,omitempty"`  // "" = all
-	Upstream string `json:"upstream,omitempty"` // the id of the node that got them; "" = any or none
-	// Ages ascend. Each ends a period, for which the answer has a Tally.
-	Ages []time.Duration `json:"ages"`
-}
-
-// Tallies answer a TallyQuery, by system and service. A service without requests is left out.
-type Tallies map[string]map[string][]Tally
-
-// Of returns the periods of a service, which are empty if it has had no request.
-func (all Tallies) Of(system, service string, periods int) []Tally {
-	out := make([]Tally, periods)
-	copy(out, all[system][service])
-	return out
-}
-
-// Add adds to one of a service's periods.
-func (all Tallies) Add(system, service string, periods, period int, t Tally) {
-	if all[system] == nil {
-		all[system] = map[string][]Tally{}
-	}
-	if all[system][service] == nil {
-		all[system][service] = make([]Tally, periods)
-	}
-	all[system][service][period] = all[system][service][period].Plus(t)
-}
-
-// maxTally keeps sums from overflowing.
-const maxTally = 1 << 30
-
-// Merge adds the answer of one proxy, for the systems that it may speak of. It drops what cannot be true.
-func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string) bool) {
-	for system, services := range answer {
-		if !trusted(system) {
-			continue
-		}
-		for service, tallies := range services {
-			for period, t := range tallies[:min(len(tallies), periods)] {
-				if 0 <= t.Failed && t.Failed <= t.Requests && t.Requests < maxTally && 0 <= t.Unanswered && t.Unanswered < maxTally {
-					all.Add(system, service, periods, period, t)
-				}
-			}
-		}
-	}
-}
-
-// Plus returns the sum.
-func (t Tally) Plus(o Tally) Tally {
-	return Tally{t.Requests + o.Requests, t.Failed + o.Failed, t.Unanswered + o.Unanswered}
-}
-
-const (
-	minFailures  = 5   // fewer prove nothing
-	failingShare = 0.1 // of the requests, above the usual share
-	outageShare  = 0.5
-	// hangingShare is well above the half that long polls reach: each of those waits, and is answered in the end.
-	hangingShare = 0.9
-)
-
-// MayBeFailing reports whether so many requests have failed that it is worth comparing them with others.
-func (t Tally) MayBeFailing() bool { return t.Failed >= minFailures && t.share() >= failingShare }
-
-func (t Tally) share() float64 { return float64(t.Failed) / float64(max(1, t.Requests)) }
-
-// exceeds reports whether clearly more requests fail than usual: by failingShare, and by three standard deviations.
-func (t Tally) exceeds(usual float64) bool {
-	chance := 3 * math.Sqrt(usual*(1-usual)/float64(t.Requests))
-	return t.share() >= usual+max(chance, failingShare)
-}
 
 const (
 	requestPeriod = 10 * time.Second
 	// failingPeriods is in how many periods requests must have failed. The burst of a restart falls into two at most.
 	failingPeriods = 3
+	// slowPeriods is in how many they must have been slow.
+	slowPeriods = 4
 )
 
 // RequestAges are the ages for Observations.Requests.
@@ -107,7 +25,7 @@ func RequestAges() (ages []time.Duration) {
 	return ages
 }
 
-// checkRequests reports the published services whose newest requests fail or hang.
+// checkRequests reports the published services whose newest requests fail, hang or are slow.
 func (e *examination) checkRequests() {
 	for system := range e.seen.Systems {
 		for service, periods := range e.seen.Requests[system] {
@@ -117,40 +35,102 @@ func (e *examination) checkRequests() {
 				continue
 			}
 			ofThisVersion := int(max(0, e.seen.Now.Sub(since)/requestPeriod)) + 1
-			if what, severity := judgePeriods(service, periods[:min(len(periods), ofThisVersion)]); what != "" {
-				e.add(Problem{Code: RequestsFailing, Severity: severity, System: system, Service: service, Hint: "isonomia logs " + service,
-					Message: "visitors of " + visits[0].Host + " get " + what})
-			}
+			e.checkVisitors(system, service, visits[0].Host, periods[:min(len(periods), ofThisVersion)])
 		}
 	}
 }
 
-// judgePeriods says what the visitors of a service get; "" if they are served.
-func judgePeriods(service string, periods []Tally) (what string, severity Severity) {
-	if sum, age := badRun(periods, Tally.hanging); sum.Unanswered >= minFailures {
-		return fmt.Sprintf("no answer from %s: %d requests have waited in vain in the last %v", service, sum.Unanswered, age), Critical
+func (e *examination) checkVisitors(system, service, host string, periods []Tally) {
+	p := Problem{Code: RequestsFailing, System: system, Service: service, Hint: "isonomia logs " + service}
+	hanging := badRun(periods, Tally.hanging)
+	failing := badRun(periods, Tally.failing)
+	slow := badRun(periods, Tally.slow)
+	switch inVain := hanging.Unanswered + hanging.Refused; {
+	case hanging.lasts(failingPeriods) && inVain >= minFailures:
+		p.Message = fmt.Sprintf("visitors of %s get no answer from %s: %d requests have waited in vain in the last %v", host, service, inVain, hanging.age)
+		p.Message += e.relief(p, hanging.Plus(slow.Tally))
+		p.timesOut = true
+	case failing.periods >= failingPeriods && failing.MayBeFailing():
+		p.Message = fmt.Sprintf("visitors of %s get errors from %s: %d of %d requests have failed in the last %v", host, service, failing.errors(), failing.Requests, failing.age)
+		if failing.share() < outageShare {
+			p.Severity = Warning
+		}
+	case slow.lasts(slowPeriods) && slow.delayed() >= minFailures:
+		p.Code = SiteSlow
+		p.Message = fmt.Sprintf("%s is slow: in the last %v, of the requests to %s %s", host, slow.age, service, slow.describeDelays())
+		p.Message += e.largestBehind(p) + e.relief(p, slow.Tally)
+		p.Hint = fmt.Sprint("isonomia ingress log --slower-than ", SlowAfter)
+		p.timesOut = true
+	default:
+		return
 	}
-	sum, age := badRun(periods, Tally.failing)
-	if !sum.MayBeFailing() {
-		return "", ""
-	}
-	if severity = Critical; sum.share() < outageShare {
-		severity = Warning
-	}
-	return fmt.Sprintf("errors from %s: %d of %d requests have failed in the last %v", service, sum.Failed, sum.Requests, age), severity
+	e.add(p)
 }
 
-func (t Tally) failing() (bad, known bool) { return t.share() >= failingShare, t.Requests > 0 }
+func (t Tally) describeDelays() string {
+	var parts []string
+	tell := func(count int, what string) {
+		if count > 0 {
+			parts = append(parts, fmt.Sprint(count, " ", what))
+		}
+	}
+	tell(t.Slow, fmt.Sprint("took over ", SlowAfter))
+	tell(t.Unanswered, "got no answer")
+	tell(t.Refused, "got 503 for lack of room")
+	tell(t.prompt(), "had a prompt answer")
+	return strings.Join(parts, ", ")
+}
+
+// relief returns the end of a message, with the setting that would help; "" if none is known to.
+func (e *examination) relief(p Problem, t Tally) string {
+	var unbuffered, unbounded bool
+	for _, in := range e.s.Systems.At(p.System).Ingresses() {
+		for _, path := range in.Paths {
+			if slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return b.Service == p.Service }) {
+				unbuffered = unbuffered || !path.BufferUploads
+				unbounded = unbounded || path.MaxRequests == 0
+			}
+		}
+	}
+	switch {
+	case t.SlowUploads > 0 && unbuffered:
+		return "; slow uploads occupy it: set buffer_uploads in its ingress"
+	case t.Slow > 0 && unbounded:
+		return "; if they queue up in it, set max_requests in its ingress to twice its workers"
+	case t.Refused > 0 && t.worked() > 0 && !unbounded:
+		return "; give it more instances, or more workers and a higher max_requests"
+	}
+	return ""
+}
+
+func (t Tally) failing() (bad, known bool) { return t.share() >= failingShare, t.Requests > t.Refused }
 
 func (t Tally) hanging() (bad, known bool) {
-	all := t.Unanswered + t.Requests - t.Failed
-	return float64(t.Unanswered) >= hangingShare*float64(all), all > 0
+	waited := t.Unanswered + t.Refused
+	pagesHang := t.HungPages > waitingPerLateAnswer*t.Pages
+	return t.worked() == 0 || pagesHang || t.hung() > waitingPerPromptAnswer*t.prompt(), waited+t.worked() > 0
 }
 
-// badRun adds up the periods since the last good one, if there are failingPeriods. It skips those that say nothing, so quiet sites
-// are judged too.
-func badRun(periods []Tally, judge func(Tally) (bad, known bool)) (sum Tally, age time.Duration) {
-	count := 0
+func (t Tally) slow() (bad, known bool) {
+	surelyDelayed := t.Slow + t.Refused + t.HungPages
+	return surelyDelayed > t.prompt() || t.delayed() > waitingPerPromptAnswer*t.prompt(), t.delayed()+t.worked() > 0
+}
+
+// run is the sum of the bad periods since the last good one.
+type run struct {
+	Tally
+	periods int
+	age     time.Duration // of its beginning
+	silence time.Duration // since its end
+}
+
+// lasts reports whether a run is long enough, and not over: the silence after a spike does not prolong it.
+func (r run) lasts(periods int) bool {
+	return r.periods >= periods && r.silence <= 2*(r.age-r.silence)/time.Duration(r.periods)
+}
+
+// badRun skips the periods that say nothing, so quiet sites are judged too.
+func badRun(periods []Tally, judge func(Tally) (bad, known bool)) (r run) {
 	for i, t := range periods {
 		bad, known := judge(t)
 		if !known {
@@ -159,12 +139,14 @@ func badRun(periods []Tally, judge func(Tally) (bad, known bool)) (sum Tally, ag
 		if !bad {
 			break
 		}
-		sum, count, age = sum.Plus(t), count+1, time.Duration(i+1)*requestPeriod
+		if r.periods == 0 {
+			r.silence = time.Duration(i) * requestPeriod
+		}
+		r.Tally = r.Plus(t)
+		r.periods++
+		r.age = time.Duration(i+1) * requestPeriod
 	}
-	if count < failingPeriods {
-		return Tally{}, 0
-	}
-	return sum, age
+	return r
 }
 
 // deployedAt returns when the oldest of a service's wanted instances was planned. wanted is false if somebody has stopped it.

@@ -76,7 +76,7 @@ func (e *examination) checkInstance(r *state.Instance) {
 		if r.PerNode {
 			subject = r.Label()
 		}
-		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since,
+		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since, timesOut: seen.TimesOut,
 			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: "isonomia logs " + r.Service + " --on " + node})
 	}
 	switch {

@@ -174,8 +174,14 @@ func TrialAges(s *state.State, r state.Instance, well, now time.Time) []time.Dur
 // whole service; both by TrialAges.
 func JudgeRequests(own, all []Tally) string {
 	during, last, before := own[0], all[1], all[1].Plus(all[2])
-	if !during.MayBeFailing() || before.Requests < minFailures || !during.exceeds(max(before.share(), last.share())) {
+	if !during.MayBeFailing() || before.Requests < minFailures || !during.exceeds(max(before.unservedShare(), last.unservedShare())) {
 		return ""
 	}
 	return fmt.Sprintf("%d of its %d requests have failed, and %d of the %d before it", during.Failed, during.Requests, before.Failed, before.Requests)
+}
+
+// unservedShare also counts those whom an overloaded predecessor has left without an answer.
+func (t Tally) unservedShare() float64 {
+	unanswered := t.delayed() - t.Slow - t.Refused
+	return float64(t.Failed+unanswered) / float64(max(1, t.Requests+unanswered))
 }

@@ -117,13 +117,15 @@ func TestJudgeRequests(t *testing.T) {
 		during, last, earlier Tally
 		fails                 bool
 	}{
-		{"all fail", Tally{10, 10, 0}, Tally{20, 0, 0}, Tally{500, 1, 0}, true},
-		{"one page of five", Tally{100, 20, 0}, Tally{}, Tally{500, 0, 0}, true},
-		{"too few to tell", Tally{4, 4, 0}, Tally{20, 0, 0}, Tally{500, 0, 0}, false},
-		{"a few among many", Tally{1000, 20, 0}, Tally{1000, 0, 0}, Tally{}, false},
-		{"as many as always", Tally{20, 9, 0}, Tally{100, 30, 0}, Tally{1000, 300, 0}, false},
-		{"a migration has just broken the old one", Tally{10, 10, 0}, Tally{20, 20, 0}, Tally{500, 0, 0}, false},
-		{"nothing to compare", Tally{10, 10, 0}, Tally{}, Tally{2, 0, 0}, false},
+		{"all fail", tally(10, 10, 0), tally(20, 0, 0), tally(500, 1, 0), true},
+		{"one page of five", tally(100, 20, 0), Tally{}, tally(500, 0, 0), true},
+		{"too few to tell", tally(4, 4, 0), tally(20, 0, 0), tally(500, 0, 0), false},
+		{"a few among many", tally(1000, 20, 0), tally(1000, 0, 0), Tally{}, false},
+		{"as many as always", tally(20, 9, 0), tally(100, 30, 0), tally(1000, 300, 0), false},
+		{"a migration has just broken the old one", tally(10, 10, 0), tally(20, 20, 0), tally(500, 0, 0), false},
+		{"the old one left more without an answer", tally(40, 10, 0), tally(10, 0, 30), tally(500, 0, 0), false},
+		{"it refuses what it has no room for", Tally{Requests: 30, Failed: 20, Refused: 20}, tally(20, 0, 0), tally(500, 0, 0), false},
+		{"nothing to compare", tally(10, 10, 0), Tally{}, tally(2, 0, 0), false},
 	} {
 		if why := JudgeRequests([]Tally{test.during}, []Tally{test.during, test.last, test.earlier}); (why != "") != test.fails {
 			t.Errorf("%s: %q", test.name, why)
@@ -154,24 +156,24 @@ func TestAnswerByRequests(t *testing.T) {
 
 func TestRequestsFailing(t *testing.T) {
 	t.Parallel()
-	hang, bad, good, some := Tally{Unanswered: 10}, Tally{10, 10, 0}, Tally{10, 0, 0}, Tally{10, 2, 0}
+	hang, bad, good, some := Tally{Unanswered: 10}, tally(10, 10, 0), tally(10, 0, 0), tally(10, 2, 0)
 	for _, test := range []struct {
 		name    string
 		periods []Tally // the newest first
 		want    Severity
 	}{
 		{"an outage", []Tally{bad, bad, bad, good}, Critical},
-		{"on a quiet site", []Tally{{}, {2, 2, 0}, {}, {}, {1, 1, 0}, {2, 2, 0}}, Critical},
+		{"on a quiet site", []Tally{{}, tally(2, 2, 0), {}, {}, tally(1, 1, 0), tally(2, 2, 0)}, Critical},
 		{"a part of the site", []Tally{some, some, some}, Warning},
 		{"a burst", []Tally{bad, bad, good}, ""},
-		{"it is over", []Tally{{}, {1, 0, 0}, bad, bad, bad}, ""},
-		{"three strays", []Tally{{1, 1, 0}, {1, 1, 0}, {1, 1, 0}}, ""},
+		{"it is over", []Tally{{}, tally(1, 0, 0), bad, bad, bad}, ""},
+		{"three strays", []Tally{tally(1, 1, 0), tally(1, 1, 0), tally(1, 1, 0)}, ""},
 		{"all hang", []Tally{hang, hang, hang, good}, Critical},
-		{"they hang on a quiet site", []Tally{{}, {0, 0, 2}, {}, {0, 0, 1}, {0, 0, 2}}, Critical},
+		{"they hang on a quiet site", []Tally{{}, tally(0, 0, 2), {}, tally(0, 0, 1), tally(0, 0, 2)}, Critical},
 		{"a pause", []Tally{hang, hang, good}, ""},
-		{"they are answered again", []Tally{{5, 0, 10}, hang, hang, hang}, ""},
-		{"long polls", []Tally{{10, 0, 14}, {7, 0, 10}, {12, 0, 7}, {9, 0, 12}}, ""},
-		{"one in a hundred", []Tally{{1000, 10, 0}, {1000, 10, 0}, {1000, 10, 0}}, ""},
+		{"they are answered again", []Tally{tally(5, 0, 10), hang, hang, hang}, ""},
+		{"long polls", []Tally{tally(10, 0, 14), tally(7, 0, 10), tally(12, 0, 7), tally(9, 0, 12)}, ""},
+		{"one in a hundred", []Tally{tally(1000, 10, 0), tally(1000, 10, 0), tally(1000, 10, 0)}, ""},
 	} {
 		s := newScene(t, shopModel(""))
 		s.seen.Systems, s.seen.Now = map[string]Wanted{"default": {}}, s.seen.Now.Add(time.Hour)
@@ -195,8 +197,12 @@ func TestRequestsFailing(t *testing.T) {
 func TestMergeDropsWhatCannotBeTrue(t *testing.T) {
 	t.Parallel()
 	all := Tallies{}
-	all.Merge(Tallies{"shop": {"web": {{5, 1, 0}, {1, 2, 0}, {1, 0, -1}, {9, 9, 0}}}, "theirs": {"web": {{9, 9, 0}}}}, 3, func(system string) bool { return system == "shop" })
-	if got := all.Of("shop", "web", 3); !slices.Equal(got, []Tally{{5, 1, 0}, {}, {}}) || len(all) != 1 {
+	all.Merge(Tallies{"shop": {"web": {tally(5, 1, 0), tally(1, 2, 0), tally(1, 0, -1), tally(9, 9, 0)}}, "theirs": {"web": {tally(9, 9, 0)}}}, 3, func(system string) bool { return system == "shop" })
+	if got := all.Of("shop", "web", 3); !slices.Equal(got, []Tally{tally(5, 1, 0), {}, {}}) || len(all) != 1 {
 		t.Errorf("%+v", all)
 	}
+}
+
+func tally(requests, failed, unanswered int) Tally {
+	return Tally{Requests: requests, Failed: failed, Unanswered: unanswered}
 }

@@ -38,6 +38,9 @@ type Entry struct {
 	Wait time.Duration `json:"wait,omitempty"`
 	// Occupied is how long the instance waited for the client to send a body that was not spooled.
 	Occupied time.Duration `json:"-"`
+	// Page says that a browser has navigated to it. MayWait says that the model expects its path to be slow.
+	Page    bool `json:"-"`
+	MayWait bool `json:"-"`
 }
 
 // StatusClientLeft is the status of a request whose client left before the response began. The number is nginx's.

@@ -1,6 +1,7 @@
 package accesslog
 
 import (
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -54,9 +55,49 @@ func (r *Recent) Count(e *Entry, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.current(destination{e.System, e.Service, e.Upstream}, now)
-	if last.Requests++; stranded || health.IsServerError(e.Status) {
-		last.Failed++
+	last.Tally = last.Plus(tallyOf(e, stranded))
+}
+
+func tallyOf(e *Entry, stranded bool) health.Tally {
+	t := health.Tally{Requests: 1}
+	isLate := e.Wait >= health.SlowAfter && !e.MayWait
+	switch {
+	case e.Failure == Overloaded:
+		t.Failed = 1
+		t.Refused = 1
+	case stranded || health.IsServerError(e.Status):
+		t.Failed = 1
+	case isLate && e.Wait >= health.HangsAfter && !e.Page && e.Path != "/" && !isFile(e.Path):
+		t.Polls = 1
+	case isLate:
+		t.Slow = 1
+	case isFile(e.Path):
+		t.Files = 1
 	}
+	if e.Page && t.Failed+t.Files == 0 {
+		t.Pages = 1
+	}
+	if e.Occupied >= health.SlowAfter {
+		t.SlowUploads = 1
+	}
+	return t
+}
+
+// isFile reports whether a path looks like one that a program serves without its database.
+func isFile(name string) bool {
+	switch path.Ext(name) {
+	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".webp", ".avif", ".svg", ".ico", ".woff", ".woff2", ".ttf", ".txt":
+		return true
+	}
+	return false
+}
+
+// unanswered is the Tally of one request that has waited in vain.
+func unanswered(w Waiter) health.Tally {
+	if _, _, isPage := w.Request(); isPage {
+		return health.Tally{Unanswered: 1, HungPages: 1}
+	}
+	return health.Tally{Unanswered: 1}
 }
 
 // Begin notes that a request waits for a service, until End.
@@ -74,7 +115,8 @@ func (r *Recent) End(w Waiter, left bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if left && w.Waited() >= gaveUpAfter {
-		r.current(r.waiting[w], now).Unanswered++
+		last := r.current(r.waiting[w], now)
+		last.Tally = last.Plus(unanswered(w))
 	}
 	delete(r.waiting, w)
 }
@@ -135,7 +177,10 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	}
 	for w, to := range r.waiting {
 		if overdue := w.Waited() - health.HangsAfter; overdue >= 0 && asked(to) {
-			add(to, overdue, health.Tally{Unanswered: 1})
+			add(to, overdue, unanswered(w))
+		}
+		if w.Occupying() >= health.SlowAfter && asked(to) {
+			add(to, 0, health.Tally{SlowUploads: 1})
 		}
 	}
 	return all

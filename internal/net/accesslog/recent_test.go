@@ -65,7 +65,30 @@ func TestUnanswered(t *testing.T) {
 	r.End(begin(gaveUpAfter), true, now)
 
 	got := r.Tally(TallyQuery{Ages: []time.Duration{10 * time.Second, time.Hour}}, now).Of("shop", "web", 2)
-	if want := []health.Tally{{Unanswered: 2}, {Unanswered: 1}}; !slices.Equal(got, want) {
+	if want := []health.Tally{{Unanswered: 2, HungPages: 2}, {Unanswered: 1, HungPages: 1}}; !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+func TestKindsOfAnswers(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		entry Entry
+		want  health.Tally
+	}{
+		"a page":                 {Entry{Page: true}, health.Tally{Pages: 1}},
+		"a file":                 {Entry{Path: "/site.css"}, health.Tally{Files: 1}},
+		"a file in the queue":    {Entry{Path: "/site.css", Wait: time.Minute}, health.Tally{Slow: 1}},
+		"a long download":        {Entry{Duration: time.Hour}, health.Tally{}},
+		"a long poll":            {Entry{Path: "/poll", Wait: time.Minute}, health.Tally{Polls: 1}},
+		"a page that is as late": {Entry{Page: true, Wait: time.Minute}, health.Tally{Slow: 1, Pages: 1}},
+		"a path that may wait":   {Entry{MayWait: true, Wait: health.SlowAfter}, health.Tally{}},
+		"a slow upload":          {Entry{Occupied: time.Minute}, health.Tally{SlowUploads: 1}},
+		"no room":                {Entry{Page: true, Status: 503, Failure: Overloaded}, health.Tally{Failed: 1, Refused: 1}},
+	} {
+		test.want.Requests = 1
+		if got := tallyOf(&test.entry, false); got != test.want {
+			t.Errorf("%s: %+v, want %+v", name, got, test.want)
+		}
 	}
 }

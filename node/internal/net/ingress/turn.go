@@ -17,6 +17,8 @@ type turn struct {
 
 func (t *turn) begin(x *exchange) {
 	slowIsUsual := x.match.rule.IdleTimeout > x.server.limits.response
+	x.entry.MayWait = slowIsUsual
+	x.entry.Page = isNavigation(x.request.Header)
 	*t = turn{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReading(), watched: !slowIsUsual && x.entry.Service != ""}
 	if t.watched {
 		x.server.counters.recent.Begin(t, x.entry.System, x.entry.Service)
