@@ -493,13 +493,20 @@ type Event struct {
 	System  string    `json:"system,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Message string    `json:"message"`
+	// Code is that of the problem that has begun or ended. Alert is the id of its alert, which pairs the two events.
+	Code  string `json:"code,omitempty"`
+	Alert string `json:"alert,omitempty"`
 	// Summary is the Message of an audited action in the words of the command line, with its details.
 	Summary string `json:"summary,omitempty"`
 	// By names the sender of a request, and From is the sender's address if it was remote. Only GET /v1/audit sets
 	// them.
 	By   string `json:"by,omitempty"`
 	From string `json:"from,omitempty"`
-}
+} // Kinds of the events of problems.
+const (
+	EventProblem  = "problem"
+	EventResolved = "resolved"
+)
 
 // Version is the answer of GET /v1/version.
 type Version struct {

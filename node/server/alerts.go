@@ -17,6 +17,10 @@ import (
 func (n *Server) newAlerter() *alerts.Alerter {
 	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
 		Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
+		Emit: n.cfg.Emit, Emitted: func() []api.Event {
+			events, _ := n.cfg.Events.Tail(allLines)
+			return events
+		},
 		Observe: func(ctx context.Context, s *state.State, patience time.Duration) health.Observations {
 			var systems []string
 			for name := range s.Systems.All() {

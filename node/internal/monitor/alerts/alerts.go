@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -51,6 +52,9 @@ type Config struct {
 	Observe        func(ctx context.Context, s *state.State, patience time.Duration) health.Observations
 	ObserveCluster func(*state.State) health.Observations
 	AskOutage      func(ctx context.Context, node string) (Outage, error)
+	// Emit adds an event of this node, and Emitted returns those that it has.
+	Emit    func(api.Event)
+	Emitted func() []api.Event
 }
 
 // Alerter sends the alerts of one node.
@@ -59,22 +63,26 @@ type Alerter struct {
 	outage atomic.Pointer[state.Alert] // what Config.File has; nil if nothing
 
 	// The rest belongs to Run.
-	leading  time.Time // since when this node's checks as the leader have succeeded
-	lost     time.Time // since when its checks have found no log
-	lastFine time.Time // of the last check that found one
-	lines    map[string]*line
-	senders  sync.WaitGroup
-	finished chan struct{} // capacity 1: an attempt has ended
+	leading    time.Time // since when this node's checks as the leader have succeeded
+	lost       time.Time // since when its checks have found no log
+	lastFine   time.Time // of the last check that found one
+	lines      map[string]*line
+	open       health.OpenProblems // that have an event of their beginning on this node
+	chronicled time.Time           // when those were last brought up to date
+	leaderless bool                // at that time
+	senders    sync.WaitGroup
+	finished   chan struct{} // capacity 1: an attempt has ended
 }
 
 // New returns an Alerter that sends nothing by itself before Run.
 func New(cfg Config) *Alerter {
 	a := &Alerter{cfg: cfg, lines: map[string]*line{}, finished: make(chan struct{}, 1)}
 	a.loadOutage()
+	a.resumeChronicle()
 	return a
 }
 
-// Run sends alerts until ctx ends. It has no timer unless there are receivers that this node can decrypt.
+// Run sends alerts until ctx ends. With or without receivers, it makes events of problems.
 func (a *Alerter) Run(ctx context.Context) error {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
@@ -87,13 +95,14 @@ func (a *Alerter) Run(ctx context.Context) error {
 				a.keepOutage(nil)
 			}
 			checked, a.leading, a.lost = time.Time{}, time.Time{}, time.Time{}
-			wait.Until(ctx, time.Time{}, changed)
+			wait.Until(ctx, a.chronicleIfDue(ctx, s), changed)
 			continue
 		}
 		a.settle(ctx)
 		if time.Since(checked) >= interval(s) {
 			checked = time.Now()
 			a.check(ctx, checked)
+			a.chronicleIfDue(ctx, s)
 		}
 		wait.Until(ctx, checked.Add(interval(s)), changed, a.finished)
 	}
@@ -105,6 +114,10 @@ func (a *Alerter) HasKeys(s *state.State) bool { return s.Cluster.Sealed[a.cfg.N
 
 func interval(s *state.State) time.Duration {
 	return max(health.AlertTiming(s).Check, time.Duration(s.Nodes.Len())*checkPerNode)
+}
+
+func patience(s *state.State) time.Duration {
+	return min(max(interval(s)/3, leastPatience), mostPatience)
 }
 
 func (a *Alerter) check(ctx context.Context, now time.Time) {
@@ -135,7 +148,7 @@ func (a *Alerter) checkWithLog(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	seen := a.cfg.Observe(ctx, s, min(max(interval(s)/3, leastPatience), mostPatience))
+	seen := a.cfg.Observe(ctx, s, patience(s))
 	if seen.Leader != a.cfg.Node || a.cfg.Replica.Leader() != a.cfg.Node {
 		return peer.ErrNoLeader
 	}
@@ -143,6 +156,7 @@ func (a *Alerter) checkWithLog(ctx context.Context, now time.Time) error {
 		a.leading = now
 	}
 	present := lookAt(s, health.Problems(s, seen))
+	a.chronicle(s, seen, present)
 	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leading}
 	if err := a.record(ctx, al.Track(present.alerts, health.Hidden(s, seen, present.alerts))); err != nil {
 		return err

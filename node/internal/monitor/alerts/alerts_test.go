@@ -34,6 +34,7 @@ type server struct {
 	site   *site
 	leader string
 	keys   [][]byte
+	events []api.Event
 }
 
 func (*server) Watch() (<-chan struct{}, func())             { return nil, func() {} }
@@ -50,6 +51,8 @@ func newSite(t *testing.T) *site {
 			return health.Observations{Now: w.now, Self: id, Leader: n.leader}
 		}
 		n.Alerter = New(Config{Node: id, File: filepath.Join(t.TempDir(), "outage"), Log: slog.New(slog.DiscardHandler), Replica: n, Propose: w.propose, ObserveCluster: observe,
+			Emit:      func(e api.Event) { n.events = append(n.events, e) },
+			Emitted:   func() []api.Event { return n.events },
 			Known:     func() *state.State { return w.s },
 			Keys:      func(state.Cluster) ([][]byte, error) { return n.keys, nil },
 			Observe:   func(_ context.Context, s *state.State, _ time.Duration) health.Observations { return observe(s) },
