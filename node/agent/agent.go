@@ -94,6 +94,8 @@ type Config struct {
 	Replace func(ctx context.Context, r state.Instance, why string) error
 	// Tally returns the recent requests at the ingresses of all nodes. Optional.
 	Tally func(context.Context, health.TallyQuery) health.Tallies
+	// TallyAll is Tally, and reports whether all nodes have answered. Optional.
+	TallyAll func(context.Context, health.TallyQuery) (health.Tallies, bool)
 	// Probe makes one round trip to another node. Without it, State alone says which nodes are up.
 	Probe func(ctx context.Context, node string) error
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -26,11 +27,12 @@ const ailsAfter = 2
 
 // illness is an unbroken series of failed health probes of one instance.
 type illness struct {
-	why    string
-	probes int       // that failed in a row
-	since  time.Time // when the first of them began
-	asked  bool      // the long probe of askPatiently is running
-	sure   bool      // the long probe failed, too
+	why      string
+	probes   int       // that failed in a row
+	since    time.Time // when the first of them began
+	asked    bool      // the long probe of askPatiently is running
+	sure     bool      // the long probe failed, too
+	timesOut bool      // the last one got no answer in time
 }
 
 // watchHealth probes active instances. It only records the results; reconcile.Next decides what to do.
@@ -58,9 +60,10 @@ type checks struct {
 
 // checked is the series of probes of one instance.
 type checked struct {
-	asked  time.Time
-	busy   atomic.Bool // a probe is under way, and owns misses
-	misses int         // failures in a row
+	asked    time.Time
+	busy     atomic.Bool // a probe is under way, and owns the rest
+	misses   int         // failures in a row
+	timeouts timeouts
 }
 
 // excuses counts a result, and reports whether it is a failure that the retries cover.
@@ -112,13 +115,23 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 			r := s.Instances.At(key)
 			in, began := i.of(s, r.InstanceSpec, r.Claim), time.Now()
 			err := check.Check(ctx, in)
-			if err != nil && lacksHost(r.InstanceSpec) || !r.Trial && series.excuses(err, h.Retries) {
+			load := i.loadOf(ctx, r, &series.timeouts, err, time.Since(began))
+			switch load {
+			case health.Busy:
+				err = nil
+			case health.LoadUnknown:
+				i.own.excuse(r.Key, time.Now())
+			case health.InTime, health.Stuck:
+			}
+			provesNothing := err != nil && lacksHost(r.InstanceSpec) || r.Trial && load == health.LoadUnknown
+			if provesNothing || !r.Trial && series.excuses(err, h.Retries) {
 				return
 			}
 			if err != nil {
 				err = errors.New(i.withoutSecrets(s, r.InstanceSpec, err.Error()))
 			}
 			i.setHealth(r.Key, err, began)
+			i.own.noteTimeout(r.Key, load != health.InTime)
 			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {
 				c.probes.Go(func() { i.askPatiently(ctx, check, in, after) })
 			}
@@ -127,6 +140,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 	for key, series := range c.of {
 		if !active[key] && !series.busy.Load() {
 			delete(c.of, key)
+			i.punctual.Delete(key)
 			i.setHealth(key, nil, now)
 		}
 	}
@@ -141,8 +155,8 @@ func (i *instances) missesOthers(s *state.State, r state.Instance) bool {
 // askPatiently probes a failing instance once more, with the whole restart delay as the timeout. An instance that answers is slow, not
 // hung, and a restart would only add load. The result is ignored if the agent itself was delayed.
 func (i *instances) askPatiently(ctx context.Context, check activate.HealthChecker, in activate.Instance, after time.Duration) {
-	health := *in.Spec.Health
-	health.Timeout, in.Spec.Health = after, &health
+	in.Spec.Health = new(*in.Spec.Health)
+	in.Spec.Health.Timeout = after
 	began := time.Now()
 	err := check.Check(ctx, in)
 	late := time.Since(began) > after+healthEvery

@@ -43,6 +43,7 @@ type instances struct {
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
 	warnings   sync.Map    // a text or a liveWarning, by startWarning
 	incomplete sync.Map    // incompleteLoad by custody key
+	punctual   sync.Map    // the keys of the instances whose last probe has passed
 
 	owners wait.Coalesced[map[int][]stateName] // shares one scan of the state directories among concurrent preparations
 

@@ -423,6 +423,8 @@ type Observation struct {
 	StartIncomplete bool `json:"start_incomplete,omitempty"`
 	// Progressing says that its start takes long because of work on data.
 	Progressing bool `json:"progressing,omitempty"`
+	// TimesOut says that its health check gets no answer in time.
+	TimesOut bool `json:"times_out,omitempty"`
 	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
 	Lags *health.Lags `json:"lags,omitempty"`
 }
@@ -447,6 +449,7 @@ func (o *own) observed(s *state.State) map[string]Observation {
 		}
 		if now, ill := o.ill[key]; ill && p.Running {
 			ob.Health, ob.Trouble, ob.Next = "degraded", now.why, o.restartAt(r, now)
+			ob.TimesOut = now.timesOut
 		}
 		if r.Phase == state.Active {
 			ob.Restarts = max(0, o.starts[key].Attempt&(1<<tryBits-1)-max(0, r.Attempts-1))
