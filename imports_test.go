@@ -52,7 +52,7 @@ var groups = []struct{ members, imports set }{
 	{"internal/engine", "model/state"},
 	{"activate/... internal/pgserver/...", nouns + networking + packing + "internal/engine"},
 	{reports, decisions + apiTypes + networking + "mesh"},
-	{proxy, networking + "model/state mesh"}, // it works without agent and log
+	{proxy, networking + "model/state model/budget mesh"}, // it works without agent and log
 	{"node/client", decisions + apiTypes + packing + "cli/login cli/pack cli/source"},
 	{"node/...", decisions + networking + packing + reports + "activate/... internal/engine internal/pgserver internal/backup/... mesh raftfsm/... snapshotstore/..."},
 	{"cli/...", decisions + packing + reports + "internal/backup/remote internal/net/hostaddr mesh node node/api node/build node/client node/trust"},

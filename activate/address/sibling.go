@@ -50,6 +50,18 @@ func (t *Table) DialFor(ctx context.Context, name string, index int, visitor net
 	})
 }
 
+// Holds reports whether the address HOST:PORT exists, and no target listens behind it.
+func (t *Table) Holds(name string) bool {
+	t.mu.Lock()
+	a := t.addresses[name]
+	t.mu.Unlock()
+	if a == nil || a.door.path != "" {
+		return false
+	}
+	_, listens := a.sibling(0)
+	return !listens
+}
+
 func (a *address) sibling(index int) (Target, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

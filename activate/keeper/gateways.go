@@ -50,7 +50,12 @@ func (k *keeper) openEntries() {
 }
 
 func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
-	if e.Address != "" {
+	switch {
+	case e.Probe && k.addresses.Holds(e.Address):
+		return nil, handoff.ErrHolds
+	case e.Probe:
+		return nil, handoff.ErrPasses
+	case e.Address != "":
 		return k.addresses.DialFor(context.Background(), e.Address, e.Index, e.Visitor)
 	}
 	return k.gateways.Enter(context.Background(), e)

@@ -207,6 +207,12 @@ func TestIngressOptionsAcrossTheUpgrade(t *testing.T) {
 		t.Error(diags)
 	}
 	c.Run(site("web", ""))
+	c.Must(state.Upgrade{Version: state.ApplicationVersion - 1})
+	for _, option := range []string{"buffer_uploads = true", "max_requests = 4"} {
+		if _, diags := planStaging(t, c, site("web", option)); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
+			t.Error(option, diags)
+		}
+	}
 	c.Upgrade()
 	c.Unchanged(site("web", ""))
 }

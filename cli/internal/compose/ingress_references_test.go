@@ -13,7 +13,7 @@ func TestIngressOptions(t *testing.T) {
     x-isonomia:
       ingress:
         - {host: a.test, affinity: cookie, compress: true, buffer_requests: 1MiB, request_headers: {X-A: b}, hairpin: false,
-           forward_auth: 'http://Log_In:9091/verify?x=1', forward_auth_headers: [Remote-User]}
+           forward_auth: 'http://Log_In:9091/verify?x=1', forward_auth_headers: [Remote-User], buffer_uploads: true, max_requests: 4}
         - {host: a.test, path: /, exact: true, redirect: /app}
         - {host: a.test, path: /static, files: ./public, fallback: index.html, forward_auth: off}
         - {host: a.test, path: /nas, upstream: 'https://nas.test', upstream_ca: ca.pem}
@@ -21,6 +21,7 @@ func TestIngressOptions(t *testing.T) {
 `
 	has(t, load(t, yaml, files{"public/index.html": "", "ca.pem": "-----BEGIN CERTIFICATE-----"}).Translate(nil),
 		`port "p9091" { to = 9091 expose = "cluster"`, `"log-in:p9091/verify?x=1"`, `affinity = "cookie"`, `hairpin = false`, `path "/" { redirect = "/app" exact = true }`,
+		`buffer_uploads = true`, `max_requests = 4`,
 		`{ files = "files-public" fallback = "index.html" forward_auth = "off" }`, `{ upstream = "https://nas.test" upstream_ca = "-----BEGIN`)
 	for option, want := range map[string]string{
 		"files: .": "whole project", "files: media": "no directory", "port: 80, forward_auth: web/verify": "which port", "port: 80, forward_auth: '${UNSET:-}'": "names no server",

@@ -96,14 +96,15 @@ func (g Guess) Model() []byte {
 
 // route returns the body of the ingress.
 func (g Guess) route() string {
+	const uploads = "buffer_uploads = true # slow visitors occupy no worker; remove it if the program needs bodies as they arrive\n"
 	name := literal(g.Service)
 	switch {
 	case g.onlyFiles:
 		return "files = " + name + "\ncompress = true\n# fallback = \"index.html\" # for a single-page application\n"
 	case g.wsgi:
-		return "service = " + name + "\nbuffer_requests = \"10MiB\" # under WSGI, a body without a length can arrive empty\n"
+		return "service = " + name + "\n" + uploads + "buffer_requests = \"10MiB\" # under WSGI, a body without a length can arrive empty\n"
 	}
-	return "service = " + name + "\n"
+	return "service = " + name + "\n" + uploads
 }
 
 func (g Guess) packaged(typ string) string {

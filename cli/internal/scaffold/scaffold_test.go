@@ -90,7 +90,7 @@ func TestIngressSuitsTheProject(t *testing.T) {
 	for want, files := range map[string]fstest.MapFS{
 		`buffer_requests = "10MiB"`: tree("manage.py", "", "a/wsgi.py", `setdefault("DJANGO_SETTINGS_MODULE", "a.settings")`),
 		`files    = "site"`:         tree("package.json", `{"scripts": {"build": "vite build"}}`, "index.html", ""),
-		`service = "site"`:          tree("server.js", ""),
+		`buffer_uploads = true`:     tree("server.js", ""),
 	} {
 		g := Detect(files, "site", Options{Host: "example.org"})
 		if diags := diagnose(g); len(diags) > 0 || !strings.Contains(string(g.Model()), want) {

@@ -31,10 +31,32 @@ type Entry struct {
 	Index   int    `json:"index,omitempty"`
 	// Visitor is the client that a container at Address is to see. Optional.
 	Visitor netip.Addr `json:"visitor,omitzero"`
+	// Probe asks for no connection. The answer is ErrHolds or ErrPasses.
+	Probe bool `json:"probe,omitempty"`
+}
+
+// The answers to a probe.
+const (
+	ErrHolds  = syscall.ENOTCONN
+	ErrPasses = syscall.EISCONN
+)
+
+// probeTimeout is short, because the kernel serves an address while its keeper hangs.
+const probeTimeout = 250 * time.Millisecond
+
+// Holds reports whether the keeper says that an address would hold a client now, since no instance listens behind it.
+func Holds(dir, address string) bool {
+	c, err := enter(dir, Entry{Address: address, Probe: true}, probeTimeout)
+	if err == nil { // from an earlier release
+		c.Close()
+	}
+	return errors.Is(err, ErrHolds)
 }
 
 // Enter asks the keeper whose socket is in dir. The error is ECONNREFUSED only if a container runs, and does not listen.
-func Enter(dir string, e Entry) (net.Conn, error) {
+func Enter(dir string, e Entry) (net.Conn, error) { return enter(dir, e, sendTimeout) }
+
+func enter(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -45,7 +67,7 @@ func Enter(dir string, e Entry) (net.Conn, error) {
 		return nil, errors.New("ask the keeper for a container: " + err.Error())
 	}
 	defer c.Close()
-	if err := errors.Join(c.SetDeadline(time.Now().Add(sendTimeout)), json.NewEncoder(c).Encode(e)); err != nil {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(timeout)), json.NewEncoder(c).Encode(e)); err != nil {
 		return nil, err
 	}
 	errno, control := make([]byte, 1), make([]byte, unix.CmsgSpace(4))

@@ -61,6 +61,9 @@ type Route struct {
 	Expected bool `json:"expected,omitempty"`
 	// Vacant marks the route of one node on which no instance runs or is expected.
 	Vacant bool `json:"vacant,omitempty"`
+	// Exclusive marks a published service that another node may take over. The ingress then holds requests itself: one that waits
+	// at the address of a stopped instance counts as sent, and could not follow.
+	Exclusive bool `json:"exclusive,omitempty"`
 	// Fenced has the ids of nodes from which the service was taken over. Open connections to them must be reset.
 	Fenced []string `json:"fenced,omitempty"`
 	// Shared is the number of a shared or former port that this node passes on to others; 0 = it does not.
@@ -85,6 +88,8 @@ type Upstream struct {
 	Version string `json:"version"`
 	// Sibling is set by a client that wants one of the instances behind Address.
 	Sibling Sibling `json:"-"`
+	// MustListen is set by a client that would rather be refused than held at Address.
+	MustListen bool `json:"-"`
 }
 
 // Sibling is one more than the index of an instance on its node; 0 = any.

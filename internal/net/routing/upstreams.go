@@ -53,6 +53,8 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
 	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayAnswer(r, target.Port) })
+	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // only a held client wakes a service
+	route.Exclusive = len(b.table.Peers) > 0 && len(those(instances, staysAwakeAlone)) == len(instances) && IsPublished(b.s, target.System, target.Service)
 	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
 	primary := b.primaryOf(instances)
 	for _, here := range byNode(instances) {

@@ -3,17 +3,25 @@ package forward
 import (
 	"sync"
 	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
 )
 
-const maxConnections = 65536
+const (
+	maxConnections = 65536
+	// memoryPerConnection is how much of the machine's memory allows one. It takes about 25 kB, and a service gets half of all.
+	memoryPerConnection = 64 << 10
+)
 
-// affordable returns how many connections fit the limit of descriptors. Each takes two, and a third of all are left to the ingress.
+// affordable returns how many connections fit the memory and the limit of descriptors. Each takes two of those, and a third of all
+// are left to the ingress.
 func affordable() int {
+	most := min(capacity.Memory()/memoryPerConnection, maxConnections)
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return maxConnections
+		return int(most)
 	}
-	return int(min(limit.Cur/3, maxConnections))
+	return int(min(limit.Cur/3, uint64(most)))
 }
 
 // slots bounds the connections that a node forwards. A service may have as many as are still free, so the clients of one

@@ -194,7 +194,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		return offered && !stays || t.cutOff(target, u.Node)
 	}, func() { giveUp(errLeftRoute) })()
 	results := make(chan outcome)
-	f.attempt(ctx, Request{Target: target, Sibling: u.Sibling}, u, results)
+	f.attempt(ctx, Request{Target: target, Sibling: u.Sibling, MustListen: u.MustListen}, u, results)
 	select {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -216,6 +216,9 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
 	if req.Target.Port == routing.AnyPort {
 		return f.enter(req)
+	}
+	if req.MustListen && handoff.Holds(f.cfg.Dir, u.Address) {
+		return nil, errWouldHold
 	}
 	c, err := f.dialAddress(ctx, u.Address, req)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist, own and visitor
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist, listen, own and visitor
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -28,14 +28,15 @@ const MaxLine = 512
 
 // Request asks a node for a connection to its own upstream of a target.
 type Request struct {
-	Target    routing.Target
-	Node      string // the id of the node that is asked
-	Number    uint16 // the port, if that of Target is routing.AnyPort
-	Sibling   routing.Sibling
-	Datagrams bool
-	Insist    bool       // the sender has nothing better, so an upstream of last resort will do
-	OwnClient bool       // the client is on the sender's machine, and no stranger at a shared port or an ingress
-	Visitor   netip.Addr // of a stranger, if the instance is to see it
+	Target     routing.Target
+	Node       string // the id of the node that is asked
+	Number     uint16 // the port, if that of Target is routing.AnyPort
+	Sibling    routing.Sibling
+	Datagrams  bool
+	Insist     bool       // the sender has nothing better, so an upstream of last resort will do
+	MustListen bool       // see routing.Upstream
+	OwnClient  bool       // the client is on the sender's machine, and no stranger at a shared port or an ingress
+	Visitor    netip.Addr // of a stranger, if the instance is to see it
 
 	clientTag uint32 // set by the receiver: see routing.NodeTag
 }
@@ -48,6 +49,7 @@ const (
 	ErrMalformed    Refusal = "the request for a port is malformed"
 	errLastResort   Refusal = "the instance is ill, on trial or leaving"
 	errNotListening Refusal = "the container does not listen on this port"
+	errWouldHold    Refusal = "no instance listens behind the address"
 	errNoWay        Refusal = "the mesh does not reach the node"
 )
 
@@ -62,7 +64,7 @@ func answered(err error) bool {
 // String returns the request's line, which has neither a space nor a slash.
 func (r Request) String() string {
 	v := url.Values{"node": {r.Node}, "system": {r.Target.System}, "service": {r.Target.Service}, "port": {r.Target.Port}}
-	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist, "own": r.OwnClient} {
+	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist, "listen": r.MustListen, "own": r.OwnClient} {
 		if set {
 			v.Set(key, "")
 		}
@@ -83,7 +85,7 @@ func (r Request) String() string {
 func ParseRequest(line string) (Request, error) {
 	v, err := url.ParseQuery(line)
 	r := Request{Target: routing.Target{System: v.Get("system"), Service: v.Get("service"), Port: v.Get("port")},
-		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist"), OwnClient: v.Has("own")}
+		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist"), MustListen: v.Has("listen"), OwnClient: v.Has("own")}
 	if err != nil || r.Node == "" {
 		return Request{}, ErrMalformed
 	}

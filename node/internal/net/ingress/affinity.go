@@ -95,7 +95,8 @@ func (x *exchange) rememberInstance(s *search) {
 	if s.affinity != state.AffinityCookie {
 		return
 	}
-	id := idOf(x.upstream.pool.node, x.upstream.pool.sibling)
+	p := x.upstream.Load().pool
+	id := idOf(p.node, p.sibling)
 	if id == s.pinned {
 		return
 	}

@@ -52,6 +52,8 @@ func (x *exchange) authenticate() (admitted bool, _ *refusal) {
 		}
 		last = guard.Auth
 		switch q := (question{exchange: x, auth: guard.Auth}); {
+		case !x.mayWait():
+			return false, errOverloaded
 		case q.ask():
 		case x.entry.Status == 0:
 			return false, errAuthFailed
@@ -110,7 +112,7 @@ func (q question) rewrite(r *httputil.ProxyRequest) {
 func (q question) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := q.exchange
 	target := routing.Target{System: x.site.System, Service: q.auth.Service, Port: q.auth.Port}
-	s := search{destination: destination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, client: x.client.address}
+	s := search{destination: destination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, holder: x.holder}
 	response, err := x.send(r, &s, x.server.balancer.connect)
 	if err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ func TestHold(t *testing.T) {
 	equal(t, "held too long", f.ask("GET /").status, 503)
 }
 
-func TestOnlySafeRequestsAreRepeated(t *testing.T) {
+func TestDroppedRequestsAreNotRepeated(t *testing.T) {
 	eachProtocol(t, func(t *testing.T, protocol string) {
 		var seen atomic.Int32
 		f := start(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -73,13 +73,13 @@ func TestOnlySafeRequestsAreRepeated(t *testing.T) {
 		})
 		client := f.transport(protocol)
 		equal(t, "GET", send(client, get(shop)).status, 502)
-		equal(t, "attempts", seen.Load(), maxAttempts)
+		equal(t, "attempts", seen.Load(), 1)
 		other := newInstance(t, "b", says("ok")).Upstream
 		other.Distance = 1
 		f.lead("web", f.web.Upstream, other)
 		equal(t, "POST", send(client, order()).status, 502)
 		equal(t, "POST without a body", send(client, post(nil)).status, 502)
-		equal(t, "GET beside another instance", send(client, get(shop)).body, "ok")
+		equal(t, "GET beside another instance", send(client, get(shop)).status, 502)
 	})
 }
 

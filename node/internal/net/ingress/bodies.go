@@ -6,12 +6,11 @@ import (
 	"sync/atomic"
 )
 
-// requestBody counts and limits what the client sends. The transport reads it in a goroutine of its own.
+// requestBody counts and limits what the client sends. The transport or a spool reads it in a goroutine of its own.
 type requestBody struct {
 	exchange *exchange
 	source   io.Reader
 	limit    int64
-	touched  atomic.Bool
 	ended    atomic.Bool
 }
 
@@ -23,7 +22,6 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if err := x.ctx.Err(); err != nil {
 		return 0, err
 	}
-	b.touched.Store(true)
 	x.watchdog.enter(reading)
 	n, err := b.source.Read(p)
 	x.watchdog.leave(reading)
@@ -39,9 +37,6 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close leaves the body open for another attempt.
-func (b *requestBody) Close() error { return nil }
-
 // empty waits for the first byte or the end.
 func (b *requestBody) empty() bool {
 	if b.ended.Load() {
@@ -53,19 +48,4 @@ func (b *requestBody) empty() bool {
 	b.source = ahead
 	_, err := ahead.Peek(1)
 	return err == io.EOF
-}
-
-// responseBody notices when a service's response breaks off.
-type responseBody struct {
-	io.ReadCloser
-	exchange *exchange
-}
-
-func (b responseBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if err != nil && err != io.EOF {
-		b.exchange.broken = true
-		b.exchange.cancel(errUpstreamFailed)
-	}
-	return n, err
 }

@@ -40,7 +40,7 @@ func (c *compressor) WriteHeader(status int) {
 		if !mentions(h["Vary"], "accept-encoding") {
 			h.Add("Vary", "Accept-Encoding")
 		}
-		c.encodes = c.server.compressing.take(c.client.address)
+		c.encodes = c.server.compressing.take(c.holder)
 	}
 	c.next().WriteHeader(status)
 }
@@ -58,7 +58,7 @@ func (c *compressor) FlushError() error { return http.NewResponseController(c.ne
 
 func (c *compressor) release() {
 	if c.encodes {
-		c.server.compressing.release(c.client.address)
+		c.server.compressing.release(c.holder)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"runtime/debug"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,24 +24,26 @@ const (
 
 // exchange is one request with its response. It is the http.ResponseWriter through which everything goes to the client.
 type exchange struct {
-	server   *Server
-	request  *http.Request
-	writer   http.ResponseWriter
-	ctx      context.Context
-	cancel   context.CancelCauseFunc // with a *refusal; the first one counts
-	admitted bool                    // by the quota of requests
-	port     string                  // in the Host header
-	site     *site
-	client   client
-	match    match
-	entry    accesslog.Entry
-	latency  time.Duration
+	server    *Server
+	request   *http.Request
+	writer    http.ResponseWriter
+	ctx       context.Context
+	cancel    context.CancelCauseFunc // with a *refusal; the first one counts
+	admitted  bool                    // by the quota of requests
+	isWaiting bool                    // it counts in that of waiting ones
+	holder    holder
+	port      string // in the Host header
+	site      *site
+	client    client
+	match     match
+	entry     accesslog.Entry
+	latency   time.Duration
 
 	body     requestBody
-	buffer   *bufferedBody // nil if the body is streamed
-	identity http.Header   // from forward authentication, for the service
-	cookies  []string      // for the response, whoever writes it
-	upstream *upstreamConn
+	upload   upload
+	identity http.Header             // from forward authentication, for the service
+	cookies  []string                // for the response, whoever writes it
+	upstream atomic.Pointer[attempt] // a spool may release it
 	watchdog watchdog
 	turn     turn
 	length   int64 // of the service's response, if it declares one
@@ -64,7 +67,9 @@ func (s *Server) begin(w http.ResponseWriter, r *http.Request) *exchange {
 	if x.client.vouched {
 		x.entry.ID = cmp.Or(r.Header.Get(requestIDHeader), x.entry.ID)
 	}
-	x.admitted = s.requests.take(x.client.address)
+	x.upload.exchange = x
+	x.holder = holder{site: x.entry.Site, client: x.client.address, shares: len(s.sites.Load().all) > 1}
+	x.admitted = s.requests.take(x.holder)
 	x.watchdog.start(x)
 	if x.bodyUnread() {
 		_ = x.control().EnableFullDuplex() // HTTP/1 supports it
@@ -89,7 +94,8 @@ func (x *exchange) end(panicked any) {
 		}
 	}
 	x.releaseUpstream()
-	x.releaseBuffer()
+	x.upload.spool.close()
+	x.stopWaiting()
 	upgraded := x.entry.Status == http.StatusSwitchingProtocols
 	if cause, own := errors.AsType[*refusal](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
 		x.fail(cmp.Or(cause, errClientLeft))
@@ -101,7 +107,7 @@ func (x *exchange) end(panicked any) {
 	}
 	x.record()
 	if x.admitted {
-		x.server.requests.release(x.client.address)
+		x.server.requests.release(x.holder)
 	}
 	if x.broken {
 		panic(http.ErrAbortHandler) // a response that broke off must not look complete
@@ -110,12 +116,40 @@ func (x *exchange) end(panicked any) {
 
 func (x *exchange) fail(cause *refusal) {
 	x.entry.Failure = cause.failure
+	if cause.failure == accesslog.Overloaded && x.entry.Service == "" {
+		x.entry.Service = x.intendedService()
+	}
 	switch {
 	case x.entry.Status != 0:
 	case cause.failure == accesslog.ClientLeft:
 		x.entry.Status, x.latency, x.broken = cause.status, time.Since(x.entry.Time), true
 	default:
 		x.refuse(cause)
+	}
+}
+
+// intendedService returns the service of a request that was refused before it got one.
+func (x *exchange) intendedService() string {
+	if x.site == nil || !strings.HasPrefix(x.entry.Path, "/") {
+		return ""
+	}
+	m, _ := x.site.match(x.entry.Path)
+	if m.rule == nil || len(m.rule.Backends) == 0 {
+		return ""
+	}
+	return m.rule.nextBackend(x.server.balancer.dialer).Service
+}
+
+// mayWait reports whether there is room for the request to wait for a server.
+func (x *exchange) mayWait() bool {
+	x.isWaiting = x.isWaiting || x.server.waiting.take(x.holder)
+	return x.isWaiting
+}
+
+func (x *exchange) stopWaiting() {
+	if x.isWaiting {
+		x.isWaiting = false
+		x.server.waiting.release(x.holder)
 	}
 }
 
@@ -152,7 +186,8 @@ func (x *exchange) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		h := x.Header()
 		x.beginResponse(status, h)
-		if x.request.ProtoMajor < 3 && x.server.accepting.Err() != nil || x.bodyUnread() {
+		shedsConnections := x.server.accepting.Err() != nil || x.server.connections.isScarce() // idle ones must not keep visitors out
+		if x.request.ProtoMajor < 3 && shedsConnections || x.bodyUnread() {
 			h.Set("Connection", "close") // GOAWAY in HTTP/2
 		}
 		if h["Content-Type"] == nil {
@@ -167,6 +202,7 @@ func (x *exchange) WriteHeader(status int) {
 func (x *exchange) beginResponse(status int, h http.Header) {
 	x.entry.Status, x.latency = status, time.Since(x.entry.Time)
 	x.watchdog.enter(responding)
+	x.stopWaiting()
 	h[requestIDHeader] = []string{x.entry.ID}
 	if altSvc := x.server.altSvc.Load(); altSvc != nil && x.entry.TLS && !x.client.balanced {
 		if h["Alt-Svc"] = []string{*altSvc}; x.port == "" {

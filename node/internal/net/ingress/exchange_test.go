@@ -225,18 +225,21 @@ func TestConnectionsAreBounded(t *testing.T) {
 	f := start(t, echoes, func(l *limits) { l.connections, l.requests = 2, 1 })
 	first := f.open(webSocket)
 	equal(t, "first", first.answer().status, 101)
-	equal(t, "one request too many", f.open(head("GET /")).answer().status, 503)
+	second := f.open("")
 	equal(t, "one connection too many", f.open("").answer().body, "Too many connections.\n")
 	equal(t, "by QUIC", strings.Contains(fmt.Sprint(send(f.transport(h3), get(shop)).err), "CONNECTION_REFUSED"), true)
+	io.WriteString(second, head("GET /"))
+	equal(t, "one request too many", second.answer().status, 503)
+	equal(t, "its service", f.nextEntry().Service, "web")
 	first.Close()
 	await(t, "there is room again", func() bool { return f.ask("GET /").status == 200 })
 
 	q := newQuota(1000)
-	for a := netip.MustParseAddr("2001:db8::"); q.take(a); {
+	for a := netip.MustParseAddr("2001:db8::"); q.take(holder{client: a}); {
 		a = a.Next()
 	}
 	equal(t, "what one network gets", q.used(), 875)
-	equal(t, "another gets in", q.take(netip.MustParseAddr("2001:db8:1::")), true)
+	equal(t, "another gets in", q.take(holder{client: netip.MustParseAddr("2001:db8:1::")}), true)
 }
 
 func TestReplacementLosesNoRequest(t *testing.T) {

@@ -190,7 +190,7 @@ func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture
 		plain: must(net.Listen("tcp", "127.0.0.1:0")), secure: must(net.Listen("tcp", "127.0.0.1:0")), udp: must(net.ListenPacket("udp", "127.0.0.1:0")),
 		web: newInstance(t, "a", web),
 	}
-	l := defaultLimits()
+	l := limitsFor(8 << 30)
 	for _, change := range adjust {
 		change(&l)
 	}
@@ -206,7 +206,10 @@ func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture
 		f.Shutdown(t.Context())
 		serving.Wait()
 		f.udp.Close()
-		await(t, "everything is released", func() bool { s := f.Stats(); return s.Active+s.Held+s.Connections == 0 })
+		await(t, "everything is released", func() bool {
+			s := f.Stats()
+			return s.Active+s.Held+s.Connections+f.waiting.used()+f.spooling.memory.used()+f.spooling.disk.used() == 0
+		})
 		f.accessLog.Flush()
 	})
 	await(t, "all sockets are served", func() bool { return f.altSvc.Load() != nil && f.tlsPort.Load() != 0 })

@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"net/http"
 	"net/http/httputil"
@@ -41,14 +40,9 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		delete(out.Header, "Upgrade")
 		delete(out.Header, "Connection")
 	}
-	delete(out.Header, "Expect")                                       // the server answers it when the body is first read
-	out.Trailer = nil                                                  // some services merge them into the headers
-	if out.ContentLength < 0 && isSafe(out.Method) && x.body.empty() { // a header of HTTP/3 does not say whether a body follows
-		out.Body, out.ContentLength = nil, 0
-	}
-	if out.Body != nil {
-		out.Body = &x.body
-	}
+	delete(out.Header, "Expect") // the server answers it when the body is first read
+	out.Trailer = nil            // some services merge them into the headers
+	x.upload.attach(out)
 	x.setHeaders(out)
 }
 
@@ -90,7 +84,8 @@ func isSafe(method string) bool {
 // RoundTrip sends the request to the server of its rule.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	rule := x.match.rule
-	s := search{client: x.client.address, destination: destination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
+	s := search{holder: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
+		destination: destination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
 	if rule.UpstreamTLS != nil {
 		s.https, s.tls = true, *rule.UpstreamTLS
 	}
@@ -104,32 +99,10 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	x.rememberInstance(&s)
+	if s.maxRequests > 0 && isStream(response) { // a few open tabs would take all slots
+		x.upstream.Load().freeSlot()
+	}
 	return x.accept(response)
-}
-
-// send sends a request to an instance. It tries another only if that cannot make anything happen twice.
-func (x *exchange) send(r *http.Request, s *search, connect func(context.Context, *search) (*upstreamConn, error)) (*http.Response, error) {
-	if s.outside != "" && !countHop(r.Header) {
-		return nil, errLoop
-	}
-	for {
-		c, err := connect(r.Context(), s)
-		if err != nil {
-			return nil, err
-		}
-		x.upstream, s.node = c, c.pool.node
-		before := c.socket.writes.Load()
-		response, err := c.RoundTrip(x.buffer.attach(r))
-		if err == nil {
-			return response, nil
-		}
-		unsent := c.socket.writes.Load() == before && (x.buffer != nil || !x.body.touched.Load())
-		x.releaseUpstream()
-		if r.Context().Err() != nil || len(s.broke)+1 == maxAttempts || !unsent && (r.Body != nil || !isSafe(r.Method)) {
-			return nil, err
-		}
-		s.broke = append(s.broke, c.pool.node)
-	}
 }
 
 func (x *exchange) accept(response *http.Response) (*http.Response, error) {
@@ -139,16 +112,10 @@ func (x *exchange) accept(response *http.Response) (*http.Response, error) {
 		response.Body.Close()
 		return nil, errUpstreamFailed
 	default:
-		x.length, response.Body = response.ContentLength, responseBody{response.Body, x}
+		x.length = response.ContentLength
+		response.Body = x.newDownload(response)
 	}
 	return response, nil
-}
-
-func (x *exchange) releaseUpstream() {
-	if x.upstream != nil {
-		x.server.balancer.release(x.upstream)
-		x.upstream = nil
-	}
 }
 
 type (

@@ -105,8 +105,10 @@ func (x *exchange) serveRule(rule *rule) *refusal {
 		return x.serveFile(rule)
 	case len(rule.Backends) == 0 && rule.Upstream == "":
 		return errUnavailable
+	case !x.mayWait():
+		return errOverloaded
 	}
-	if refused := x.bufferBody(rule); refused != nil {
+	if refused := x.upload.collect(rule); refused != nil {
 		return refused
 	}
 	x.respond(x.forward)

@@ -1,8 +1,6 @@
 package ingress
 
 import (
-	"net/netip"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,18 +13,37 @@ const (
 	maxHeld        = 8192
 	maxHeaderBytes = 64 << 10
 	maxStreams     = 250       // of one connection of HTTP/2 or 3
-	maxBuffered    = 256 << 20 // of all requests together
+	maxBuffered    = 256 << 20 // the memory of all spools
+	maxSpooled     = 1 << 30   // their files
 	maxCompressing = 256       // responses, each with about a megabyte of memory
-	// maxAttempts bounds how often a request is sent, because it may be what crashes the instances.
-	maxAttempts = 3
+	minWindow      = 64 << 10
+	maxWindow      = 1 << 20
 )
 
-// limits are the bounds that tests shorten.
+// How many bytes of the machine's memory allow one of each. A connection takes about 30 kB, and a request as much again.
+// Requests that wait get less room than WebSockets and streams: many of them are a fault, and not ordinary use.
+const (
+	memoryPerConnection   = 128 << 10
+	memoryPerRequest      = 192 << 10
+	memoryPerWaiting      = 512 << 10
+	memoryPerCompressor   = 32 << 20
+	memoryPerBufferedByte = 16
+	memoryPerWindowByte   = 4096
+)
+
+// limits are the bounds that follow the machine, or that tests shorten.
 type limits struct {
 	connections int
 	requests    int
+	waiting     int // requests for a server, until their response begins
 	held        int
-	buffered    int           // bytes
+	compressing int
+	window      int           // bytes that a peer of HTTP/2 may send ahead
+	buffered    int           // bytes of spools in memory
+	spooled     int           // and on disk
+	queue       time.Duration // for a slot of max_requests
+	abandoned   time.Duration // for which a request keeps its slot after its visitor has left
+	crossing    time.Duration // for the close of an idle connection to pass the relays of a node
 	auth        time.Duration // for the whole answer of a forward authentication
 	header      time.Duration // for a handshake, and for a request's header
 	keepAlive   time.Duration // between a client's requests; above the 60 s of most balancers, so that they close first
@@ -38,65 +55,22 @@ type limits struct {
 	drain       time.Duration // for the last request of an idle connection, and for all of HTTP/3
 }
 
-func defaultLimits() limits {
+// limitsFor returns the limits on a machine with so many bytes of memory.
+func limitsFor(memory int64) limits {
+	onePer := func(bytes, most int64) int { return int(min(memory/bytes, most)) }
 	l := limits{
-		connections: maxConnections, requests: maxConnections, held: maxHeld, buffered: maxBuffered, auth: 30 * time.Second,
+		connections: onePer(memoryPerConnection, maxConnections), requests: onePer(memoryPerRequest, maxConnections),
+		waiting: onePer(memoryPerWaiting, maxConnections), held: onePer(memoryPerWaiting, maxHeld),
+		compressing: onePer(memoryPerCompressor, maxCompressing), window: max(minWindow, onePer(memoryPerWindowByte, maxWindow)),
+		buffered: onePer(memoryPerBufferedByte, maxBuffered), spooled: maxSpooled,
 		header: 10 * time.Second, keepAlive: 2 * time.Minute, client: time.Minute, response: 5 * time.Minute, hold: time.Minute,
+		auth: 30 * time.Second, queue: 5 * time.Second, abandoned: 30 * time.Second, crossing: 25 * time.Millisecond,
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,
 	}
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // an eighth is left for traffic between services
-		l.connections, l.requests = int(min(maxConnections, files.Cur/8*5)), int(min(maxConnections, files.Cur/4))
+		l.connections = int(min(uint64(l.connections), files.Cur/8*5))
+		l.requests = int(min(uint64(l.requests), files.Cur/4))
 	}
 	return l
-}
-
-// quota bounds a number of connections or requests. Its last eighth is kept for clients that have little, so one cannot lock out the others.
-type quota struct {
-	limit int
-
-	mu       sync.Mutex
-	total    int
-	byClient map[netip.Addr]int
-}
-
-// modestShare is the part of a quota up to which a client has little.
-const modestShare = 256
-
-func newQuota(limit int) *quota { return &quota{limit: limit, byClient: map[netip.Addr]int{}} }
-
-func (q *quota) take(client netip.Addr) bool {
-	client = subscriber(client)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.total >= q.limit || q.total >= q.limit-q.limit/8 && q.byClient[client] > q.limit/modestShare {
-		return false
-	}
-	q.total++
-	q.byClient[client]++
-	return true
-}
-
-func (q *quota) release(client netip.Addr) {
-	client = subscriber(client)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.total--
-	if q.byClient[client]--; q.byClient[client] == 0 {
-		delete(q.byClient, client)
-	}
-}
-
-func (q *quota) used() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.total
-}
-
-// subscriber maps the addresses of an IPv6 network to one, since a single client has them all.
-func subscriber(a netip.Addr) netip.Addr {
-	if a.Is6() {
-		return netip.PrefixFrom(a, 64).Masked().Addr()
-	}
-	return a
 }

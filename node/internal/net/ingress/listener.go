@@ -35,7 +35,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		s, peer := l.server, addrPort(c.RemoteAddr()).Addr()
-		if s.connections.take(peer) {
+		if s.connections.take(holder{client: peer}) {
 			return &clientConn{Conn: c, origin: origin{peer: peer}, quota: s.connections, mayProxy: s.sites.Load().takesProxyHeader(peer)}, nil
 		}
 		s.counters.refused(accesslog.TooManyConnections)
@@ -79,7 +79,7 @@ func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 func (c *clientConn) Close() error {
 	if !c.closed.Swap(true) {
-		c.quota.release(c.origin.peer)
+		c.quota.release(holder{client: c.origin.peer})
 	}
 	return c.Conn.Close()
 }

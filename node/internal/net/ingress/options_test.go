@@ -62,7 +62,10 @@ func TestBufferedRequests(t *testing.T) {
 	eachProtocol(t, func(t *testing.T, protocol string) {
 		f := start(t, func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(w, r.ContentLength, must(io.Copy(io.Discard, r.Body)))
-		}, func(l *limits) { l.buffered = 8 * len(copyBuffer{}) })
+		}, func(l *limits) {
+			l.buffered = 8 * blockSize
+			l.spooled = 8 * blockSize
+		})
 		through := f.transport(protocol)
 		chunked := func(size int) answer {
 			return send(through, post(io.MultiReader(strings.NewReader(strings.Repeat("x", size)))))
@@ -77,8 +80,8 @@ func TestBufferedRequests(t *testing.T) {
 		equal(t, "too large", chunked(70001).status, http.StatusRequestEntityTooLarge)
 		equal(t, "malformed", f.open(head("POST /", "Transfer-Encoding: chunked")+"1\r\nx\r\nno\r\n").answer().status, http.StatusBadRequest)
 		f.configure(func(p *routing.Path) { p.BufferRequests = 1 << 20 })
-		equal(t, "beyond the node's memory", chunked(8*len(copyBuffer{})).status, http.StatusServiceUnavailable)
-		await(t, "the memory is free", func() bool { return f.buffered.used() == 0 })
+		equal(t, "beyond the node's budget", chunked(8*len(copyBuffer{})).status, http.StatusServiceUnavailable)
+		await(t, "the memory is free", func() bool { return f.spooling.memory.used() == 0 })
 	})
 }
 

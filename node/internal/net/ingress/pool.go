@@ -17,6 +17,8 @@ const (
 	sweepInterval          = 100 * time.Millisecond
 	lastWords              = 5 * time.Second
 	maxResponseHeaderBytes = 1 << 20
+	// signOfLife is for how long a response shows that its node is alive.
+	signOfLife = 20 * time.Millisecond
 )
 
 type poolKey struct {
@@ -39,17 +41,19 @@ type upstreamConn struct {
 	*http.ClientConn
 	socket   *upstreamSocket
 	pool     *pool
-	version  string
+	upstream routing.Upstream
+	dialTook time.Duration // at least a round trip
 	expires  time.Time
 	lastUsed time.Time
 	requests int
 	retired  bool // it is closed after its last request
 }
 
-// upstreamSocket counts writes, which shows whether an instance may have seen a request.
+// upstreamSocket counts writes and notes its end, which shows whether an instance may have seen a request.
 type upstreamSocket struct {
 	net.Conn
 	writes  atomic.Int64
+	failed  atomic.Pointer[error]
 	closed  chan struct{}
 	closing sync.Once
 }
@@ -59,9 +63,34 @@ func (s *upstreamSocket) Write(b []byte) (int, error) {
 	s.writes.Add(1)
 	n, err := s.Conn.Write(b)
 	if err != nil {
+		s.note(err)
 		wait.For(context.Background(), lastWords, s.closed)
 	}
 	return n, err
+}
+
+func (s *upstreamSocket) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	if err != nil {
+		s.note(err)
+	}
+	return n, err
+}
+
+// note keeps the first error, unless the transport has caused it by closing.
+func (s *upstreamSocket) note(err error) {
+	select {
+	case <-s.closed:
+	default:
+		s.failed.CompareAndSwap(nil, &err)
+	}
+}
+
+func (s *upstreamSocket) failure() error {
+	if err := s.failed.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 func (s *upstreamSocket) Close() error {
@@ -96,9 +125,20 @@ func (p *pool) take(u routing.Upstream, now time.Time) *upstreamConn {
 	return nil
 }
 
+// retireSilent closes the connection that take would return, if that has given no sign of life. It reports whether it did.
+func (p *pool) retireSilent(now time.Time) bool {
+	last := len(p.open) - 1
+	if p.h2c || last < 0 || now.Sub(p.open[last].lastUsed) < signOfLife {
+		return false
+	}
+	p.open[last].retire()
+	p.open = p.open[:last]
+	return true
+}
+
 // current reports whether the connection may carry another request to u.
 func (c *upstreamConn) current(u routing.Upstream, now time.Time) bool {
-	return u.Node == c.pool.node && u.Version == c.version && now.Before(c.expires) && (c.requests > 0 || now.Sub(c.lastUsed) < c.pool.idleTimeout)
+	return c.leadsTo(u) && now.Before(c.expires) && (c.requests > 0 || now.Sub(c.lastUsed) < c.pool.idleTimeout)
 }
 
 func (c *upstreamConn) retire() {
@@ -112,10 +152,10 @@ func (c *upstreamConn) retire() {
 
 // dial opens a connection for a request that choose has counted.
 func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upstreamConn, error) {
-	c := &upstreamConn{socket: &upstreamSocket{closed: make(chan struct{})}, pool: p, version: u.Version, requests: 1}
+	c := &upstreamConn{socket: &upstreamSocket{closed: make(chan struct{})}, pool: p, upstream: u, requests: 1}
 	transport := &http.Transport{
 		DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeaderBytes, Protocols: new(http.Protocols),
-		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 1 << 20},
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: b.limits.window},
 		DialContext: func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
@@ -126,7 +166,9 @@ func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upst
 	transport.Protocols.SetHTTP1(!p.h2c)
 	transport.Protocols.SetUnencryptedHTTP2(p.h2c)
 	var err error
+	began := time.Now()
 	c.ClientConn, err = transport.NewClientConn(ctx, "http", u.Address)
+	c.dialTook = time.Since(began)
 
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -32,9 +32,11 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/unverifiedShare },
 	}
 	defer transport.Close()
+	window := uint64(s.limits.window)
 	ln, err := transport.Listen(s.tlsConfig(http3.NextProtoH3), &quic.Config{
 		InitialPacketSize: initialPacketSize, MaxIncomingStreams: maxStreams, HandshakeIdleTimeout: s.limits.header / 2,
-		MaxStreamReceiveWindow: 2 << 20, MaxConnectionReceiveWindow: 4 << 20,
+		InitialStreamReceiveWindow: window / 2, InitialConnectionReceiveWindow: window,
+		MaxStreamReceiveWindow: 2 * window, MaxConnectionReceiveWindow: 4 * window,
 	})
 	if err != nil {
 		return fmt.Errorf("listen for HTTP/3: %w", err)
@@ -55,11 +57,11 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 
 func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 	peer := addrPort(client.RemoteAddr).Addr()
-	if !s.connections.take(peer) {
+	if !s.connections.take(holder{client: peer}) {
 		s.counters.refused(accesslog.TooManyConnections)
 		return nil, errors.New("too many connections")
 	}
-	context.AfterFunc(ctx, func() { s.connections.release(peer) })
+	context.AfterFunc(ctx, func() { s.connections.release(holder{client: peer}) })
 	return context.WithValue(ctx, originKey{}, &origin{peer: peer, tls: true}), nil
 }
 

@@ -31,6 +31,7 @@ var (
 	errTooLarge          = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
 	errMaintenance       = &refusal{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
 	errOverloaded        = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
+	errBusy              = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "The service is busy. Try again shortly."}
 	errUnavailable       = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
 	errUpstreamFailed    = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
 	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
@@ -68,6 +69,12 @@ func (x *exchange) refuse(r *refusal) {
 		h.Set("Allow", "GET, HEAD")
 	case http.StatusServiceUnavailable:
 		h.Set("Retry-After", "30")
+	}
+	if r.failure == accesslog.Overloaded {
+		h.Set("Retry-After", "5")
+	}
+	if r == errOverloaded && x.request.ProtoMajor < 3 { // the connection takes as much memory as the request would
+		h.Set("Connection", "close")
 	}
 	if r.failure == accesslog.Maintenance {
 		x.reply(r.status, "text/html; charset=utf-8", cmp.Or(x.site.MaintenancePage, maintenancePage))

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -21,7 +22,7 @@ import (
 // Config is what a Server needs.
 type Config struct {
 	Dialer   routing.Dialer
-	LogDir   string // of the access log
+	LogDir   string // of the access log, and of the nameless files of spools
 	Packages string // the directory that has each package under its tree id
 	Log      *slog.Logger
 }
@@ -36,7 +37,8 @@ type Server struct {
 	counters    *counters
 	connections *quota
 	requests    *quota
-	buffered    *quota // blocks of requests
+	waiting     *quota
+	spooling    *spoolBudget
 	compressing *quota
 	packages    string
 
@@ -56,13 +58,14 @@ type Server struct {
 }
 
 // New returns a server without sites. It costs nothing until it gets a socket.
-func New(cfg Config) *Server { return newServer(cfg, defaultLimits()) }
+func New(cfg Config) *Server { return newServer(cfg, limitsFor(capacity.Memory())) }
 
 func newServer(cfg Config, l limits) *Server {
 	s := &Server{
 		log: cfg.Log, limits: l, balancer: newBalancer(cfg.Dialer, l, cfg.Log), accessLog: accesslog.NewWriter(cfg.LogDir, cfg.Log),
 		counters: newCounters(), connections: newQuota(l.connections), requests: newQuota(l.requests),
-		buffered: newQuota(l.buffered / len(copyBuffer{})), compressing: newQuota(maxCompressing), packages: cfg.Packages,
+		waiting: newQuota(l.waiting), compressing: newQuota(l.compressing), packages: cfg.Packages,
+		spooling: &spoolBudget{dir: cfg.LogDir, memory: newQuota(l.buffered / blockSize), disk: newQuota(l.spooled / blockSize)},
 	}
 	s.running, s.stopRunning = context.WithCancel(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.running)
@@ -72,7 +75,10 @@ func newServer(cfg Config, l limits) *Server {
 		ReadHeaderTimeout: l.header, IdleTimeout: l.keepAlive, MaxHeaderBytes: maxHeaderBytes,
 		DisableGeneralOptionsHandler: true, // it would read a body without a timeout
 		Protocols:                    new(http.Protocols),
-		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 16 << 10, WriteByteTimeout: l.keepAlive},
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 16 << 10, WriteByteTimeout: l.keepAlive,
+			MaxReceiveBufferPerConnection: l.window, MaxReceiveBufferPerStream: l.window,
+		},
 	}
 	s.http.Protocols.SetHTTP1(true)
 	s.http.Protocols.SetHTTP2(true)

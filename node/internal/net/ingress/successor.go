@@ -8,7 +8,7 @@ import (
 )
 
 // connect finds an instance for the request. If a deployment replaces its service meanwhile, the request goes to the new one.
-func (x *exchange) connect(ctx context.Context, s *search) (*upstreamConn, error) {
+func (x *exchange) connect(ctx context.Context, s *search) (*attempt, error) {
 	b := x.server.balancer
 	c, err := b.connect(ctx, s)
 	if !errors.Is(err, errUnavailable) {

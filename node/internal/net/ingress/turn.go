@@ -2,9 +2,8 @@ package ingress
 
 import (
 	"net/http"
+	"sync/atomic"
 	"time"
-
-	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // turn is the time from the search for an instance until its response begins. It implements accesslog.Waiter.
@@ -13,6 +12,8 @@ type turn struct {
 	began      time.Time
 	readBefore time.Duration
 	watched    bool
+	// readAlone is the time of reading before the request reached an instance; nil until then.
+	readAlone atomic.Pointer[time.Duration]
 }
 
 func (t *turn) begin(x *exchange) {
@@ -38,10 +39,18 @@ func (t *turn) end() {
 func (t *turn) timeReading() time.Duration { return t.exchange.watchdog.timeReading() - t.readBefore }
 
 func (t *turn) occupied() time.Duration {
-	if t.exchange.match.rule.Protocol == state.UpstreamH2C { // a stream of gRPC is no upload
+	alone := t.readAlone.Load()
+	if alone == nil {
 		return 0
 	}
-	return t.timeReading()
+	return max(0, t.timeReading()-*alone)
+}
+
+// reachInstance does nothing before begin, as for a forward authentication.
+func (t *turn) reachInstance() {
+	if t.exchange != nil && t.exchange.upload.maySpool() {
+		t.readAlone.Store(new(t.timeReading()))
+	}
 }
 
 func (t *turn) Waited() time.Duration {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/netutil"
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
@@ -26,7 +27,7 @@ func Main(dataDir string) error {
 		return err
 	}
 	runtime.MemProfileRate = 0
-	boundGarbage()
+	boundHeap(capacity.Memory())
 	signal.Reset(syscall.SIGTERM, syscall.SIGINT)                    // they end it, and the next client starts another
 	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-proxy"), 0) // else top shows "exe"
 	log := slog.New(slog.NewTextHandler(boundedLog{os.Stderr}, nil)).With("pid", os.Getpid())
