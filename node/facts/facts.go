@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
+	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -44,7 +45,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	maps.Copy(out, agent.Installations(context.Background()))
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
 	if total, err := memory(); err == nil {
-		out[state.AttrMemory] = strconv.FormatUint(roundSize(total, sizeDigits), 10)
+		out[state.AttrMemory] = strconv.FormatUint(roundSize(withinLimit(total, uint64(capacity.Memory()), announced[state.AttrMemory]), sizeDigits), 10)
 	}
 	if has, err := disk.SpaceAt(dir); err == nil {
 		out[state.AttrDisk] = strconv.FormatUint(roundSize(uint64(has.Size), sizeDigits), 10)
@@ -79,6 +80,12 @@ func memory() (uint64, error) {
 		return 0, fmt.Errorf("ask for memory: %w", err)
 	}
 	return uint64(info.Totalram) * uint64(info.Unit), nil
+}
+
+// withinLimit returns the memory to announce in a container. A limit never lowers what was announced: services would have to move.
+func withinLimit(machine, limit uint64, announced string) uint64 {
+	before, _ := strconv.ParseUint(announced, 10, 64)
+	return min(machine, max(limit, before))
 }
 
 // roundSize rounds down to so many binary digits.

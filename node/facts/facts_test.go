@@ -54,3 +54,11 @@ func TestSteadyFree(t *testing.T) {
 		t.Errorf("a full disk: %s", got)
 	}
 }
+
+func TestALimitNeverLowersTheAnnouncedMemory(t *testing.T) {
+	for announced, want := range map[string]uint64{"": 512, "256": 512, "1024": 1024, "4096": 4096, "8192": 4096} {
+		if got := withinLimit(4096, 512, announced); got != want {
+			t.Errorf("after %q: %d, want %d", announced, got, want)
+		}
+	}
+}
