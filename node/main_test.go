@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 	case len(os.Args) == 2 && os.Args[1] == "echo-service":
 		testkit.Exit(echoService())
 	}
+	os.Setenv(testkit.SharedMachine, "1")
 	os.Exit(m.Run())
 }
 

@@ -319,7 +319,7 @@ func (n tour) access() {
 
 func (n tour) queries() {
 	n.get("version", "cluster", "members", "infrastructure", "systems?consistent=true", "status?traffic=true", "history?changes=true", "events?follow=false", "graph")
-	n.get("usage", "usage/history?service=web", "usage/history?node=n1", "discovery/nodes", "discovery/services", "profile?kind=goroutine")
+	n.get("usage", "usage/history?service=web", "usage/history?node=n1", "usage/report", "discovery/nodes", "discovery/services", "profile?kind=goroutine")
 	n.ask("GET /metrics", "")
 	for event, err := range n.Changes(n.t.Context()) {
 		n.must(event, err)

@@ -120,7 +120,7 @@ func TestWorkerDecidesNothing(t *testing.T) {
 func TestRights(t *testing.T) {
 	t.Parallel()
 	may := map[string]bool{"GET /v1/version": true, "GET /v1/members": true, "GET /v1/cluster": true, "GET /v1/infrastructure": true, "GET /v1/status": true, "GET /v1/ports": true,
-		"GET /v1/ingress": true, "GET /v1/addresses": true, "GET /v1/usage": true, "GET /v1/usage/history": true, "GET /metrics": true, "GET /v1/discovery/nodes": true, "GET /v1/discovery/services": true,
+		"GET /v1/ingress": true, "GET /v1/addresses": true, "GET /v1/usage": true, "GET /v1/usage/history": true, "GET /v1/usage/report": true, "GET /metrics": true, "GET /v1/discovery/nodes": true, "GET /v1/discovery/services": true,
 		"GET /v1/history": true, "GET /v1/graph": true, "GET /v1/systems": true, "GET /v1/tokens": true, "GET /v1/snapshots": true, "GET /v1/volumes": true, "GET /v1/watch": true, "POST /v1/plan": true, "POST /v1/whatif": true,
 		"GET /v1/backup/status": true, "GET /v1/backup/remotes": true, "GET /v1/backup/progress": true, "GET /v1/alerts": true,
 		"GET /v1/certificates": true, "GET /v1/certificates/root": true, "GET /v1/certificates/settings": true,

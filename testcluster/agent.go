@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // agent is one run of `isonomia agent`.
@@ -213,7 +215,11 @@ func (n *Node) exec(h *host, l launch) error {
 	defer log.Close()
 	argv := l.argv(n)
 	fmt.Fprintf(log, "--- %s %s\n", time.Now().Format("15:04:05.000"), strings.Join(argv, " "))
-	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: append(agentEnv(), l.env...), Dir: "/",
+	env := agentEnv()
+	if h.group != nil {
+		env = append(env, testkit.SharedMachine+"="+testkit.OwnGroups)
+	}
+	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: append(env, l.env...), Dir: "/",
 		Stdout: log, Stderr: log, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	a := &agent{cmd: cmd, syncs: l.syncs, exited: make(chan struct{})}
 	listen, err := a.interpose(n)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -93,7 +94,7 @@ func (n *Node) DeployDir(dir string, args ...string) Result {
 // agentEnv returns the environment of programs that tests start. It has nothing of the test's own, so that a test
 // passes in every shell.
 func agentEnv() []string {
-	env := []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
+	env := []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", testkit.SharedMachine + "=1"}
 	for _, key := range []string{"GORACE", "GOCOVERDIR", "GODEBUG", "GOTRACEBACK"} {
 		if v, ok := os.LookupEnv(key); ok {
 			env = append(env, key+"="+v)

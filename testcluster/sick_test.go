@@ -246,6 +246,21 @@ func busy(t *testing.T, n *Node) (end func()) {
 	}
 }
 
+// awaitOnlyQuota waits until a busy node reports its quota and the waits for it, and no other node has any.
+func awaitOnlyQuota(t *testing.T, n *Node) {
+	t.Helper()
+	Await(t, "the quota in top", smokeTimeout, func() error {
+		usage, err := n.API().Usage(t.Context(), "")
+		for _, u := range usage.Nodes {
+			isBusy := u.Node == n.Name
+			if (u.Limit.CPU != nil) != isBusy || (u.Stalls.CPU != nil) != isBusy {
+				return fmt.Errorf("%+v", u)
+			}
+		}
+		return err
+	})
+}
+
 // TestBusyNodeEvictsNobody_Long: a machine without CPU time to spare, leading or not, has nobody marked down, and is not itself;
 // deployments work.
 func TestBusyNodeEvictsNobody_Long(t *testing.T) {
@@ -258,6 +273,7 @@ func TestBusyNodeEvictsNobody_Long(t *testing.T) {
 			deployed(t, leader.Deploy(m))
 			before := c.AwaitSettled(smokeTimeout, 1)
 			end := busy(t, n)
+			awaitOnlyQuota(t, n)
 			until := time.Now().Add(20 * time.Second)
 			Await(t, "twenty seconds of load", smokeTimeout, func() error {
 				for _, from := range c.Nodes() {

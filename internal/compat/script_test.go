@@ -113,6 +113,7 @@ func startNode(t *testing.T, program string) string {
 	agent.Cancel, agent.WaitDelay = func() error { return agent.Process.Signal(syscall.SIGTERM) }, time.Minute
 	var log strings.Builder
 	agent.Stderr = &log
+	agent.Env = append(agent.Environ(), testkit.SharedMachine+"=1")
 	t.Cleanup(func() {
 		stop()
 		if err := agent.Wait(); t.Failed() {

@@ -104,6 +104,8 @@ type AccessEntry struct {
 	Upstream      string    `json:"upstream,omitempty"` // name of the service's node
 	Retries       int       `json:"retries,omitempty"`
 	Failure       string    `json:"failure,omitempty"` // why the ingress refused it, or why the response is incomplete
+	// WaitSeconds is how long the service took to begin its response, without the time in which the client sent.
+	WaitSeconds float64 `json:"wait_seconds,omitempty"`
 }
 
 // AccessLog is the answer to GET /v1/ingress/log.
@@ -121,8 +123,9 @@ type AccessLogQuery struct {
 	Host, Service, Node string
 	MinStatus           int
 	Since               time.Time
-	Tail                int    // negative: as many as one answer holds
-	After               string // an AccessLog's Cursor
+	Tail                int           // negative: as many as one answer holds
+	After               string        // an AccessLog's Cursor
+	SlowerThan          time.Duration // by WaitSeconds
 }
 
 // Ingresses returns the ingresses of a system, or with "" of all that the caller may see.
@@ -142,6 +145,9 @@ func (c *Client) AccessLog(ctx context.Context, query AccessLogQuery) (AccessLog
 		if value != "" {
 			q.Set(name, value)
 		}
+	}
+	if query.SlowerThan > 0 {
+		q.Set("slower_than", query.SlowerThan.String())
 	}
 	if !query.Since.IsZero() {
 		q.Set("since", query.Since.UTC().Format(time.RFC3339Nano))

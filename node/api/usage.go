@@ -12,6 +12,9 @@ type Usage struct {
 	At        time.Time       `json:"at"`
 	Nodes     []NodeUsage     `json:"nodes"`     // by name
 	Instances []InstanceUsage `json:"instances"` // by system, service and node
+	// Others are the consumers that are no instances, by node. A service among them is a replica or a one-off.
+	Others []ConsumerUsage `json:"others,omitempty"`
+	Sites  []SiteUsage     `json:"sites,omitempty"` // those with requests in the last minute
 }
 
 // Resources are amounts of processor, memory and disk. What is not known is absent.
@@ -26,8 +29,10 @@ type NodeUsage struct {
 	Node     string    `json:"node"` // name
 	Capacity Resources `json:"capacity"`
 	Reserved Resources `json:"reserved"`          // by the resources blocks of all systems
-	Used     Resources `json:"used"`              // by the whole machine
+	Used     Resources `json:"used"`              // by the whole machine, or within its Limit
 	Missing  string    `json:"missing,omitempty"` // why it gave no measurements
+	Limit    Resources `json:"limit,omitzero"`    // of the control groups around the agent, as in a container
+	Stalls   Stalls    `json:"stalls,omitzero"`   // in the last minute
 }
 
 // InstanceUsage is what the processes of an instance use. What cannot be measured is absent.

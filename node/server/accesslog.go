@@ -37,9 +37,10 @@ type accessQuery struct {
 
 // accessPage is one node's answer.
 type accessPage struct {
-	Entries   []accesslog.Entry
-	End       accesslog.Cursor
-	Truncated bool
+	Entries    []accesslog.Entry
+	End        accesslog.Cursor
+	Truncated  bool
+	SlowerThan time.Duration // as it was applied: earlier releases ignore it
 }
 
 func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error) {
@@ -58,6 +59,9 @@ func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error
 	}
 	if q.Cursors, err = url.ParseQuery(v.Get("after")); err != nil || len(q.Cursors) > 0 && !q.Cursors.Has(cursorBegan) {
 		return q, &api.Error{Code: api.CodeUsage, Message: "after is not the cursor of an earlier answer"}
+	}
+	if q.SlowerThan, err = durationParam(r, "slower_than"); err != nil {
+		return q, err
 	}
 	var badTail, badStatus error
 	q.Limit, badTail = intParam(r, "tail", 100)
@@ -96,6 +100,10 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 func mergeAccessLogs(s *state.State, q accessQuery, pages map[string]accessPage) api.AccessLog {
 	out, all := api.AccessLog{Missing: map[string]string{}}, []api.AccessEntry{}
 	for _, id := range state.SortedKeys(pages) {
+		if pages[id].SlowerThan != q.SlowerThan {
+			out.Missing[s.NodeName(id)] = "its release is too old to select slow requests"
+			continue
+		}
 		q.Cursors.Set(s.NodeName(id), strconv.FormatInt(int64(pages[id].End), 10))
 		out.Truncated = out.Truncated || pages[id].Truncated
 		for _, e := range pages[id].Entries {
@@ -113,7 +121,7 @@ func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry
 	return api.AccessEntry{At: e.Time, Seconds: e.Duration.Seconds(), Node: s.NodeName(node), ID: e.ID, Client: e.Client.String(), User: e.User,
 		Protocol: e.Protocol, TLS: e.TLS, Method: e.Method, Host: e.Host, Path: e.Path, Status: e.Status, RequestBytes: e.RequestBytes,
 		ResponseBytes: e.ResponseBytes, UserAgent: e.UserAgent, System: e.System, Site: e.Site, Service: e.Service, Upstream: s.NodeName(e.Upstream),
-		Retries: e.Retries, Failure: string(e.Failure)}
+		Retries: e.Retries, Failure: string(e.Failure), WaitSeconds: e.Wait.Seconds()}
 }
 
 func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
@@ -125,7 +133,7 @@ func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, err
 	q.Limit = max(q.Limit, 1) // 0 would mean all
 	entries, end, err := accesslog.Read(proxy.Home(n.cfg.Dir).AccessLog(), q.Query)
 	fitting := lastThatFit(entries, accessPageBytes)
-	return accessPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries)}, err
+	return accessPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
 }
 
 // lastThatFit keeps clients with long paths from making an answer too large to be read.

@@ -31,6 +31,7 @@ var (
 	callAddresses    = rpc.Call[rpc.None, []keeper.AddressStatus]{Pattern: "GET /addresses", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callUsage        = rpc.Call[struct{}, usage.Reading]{Pattern: "POST /usage", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callUsageHistory = rpc.Call[usage.Query, api.UsageSeries]{Pattern: "POST /usage/history", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsageReport  = rpc.Call[usage.ReportQuery, usage.Report]{Pattern: "POST /usage/report", From: rpc.Members, Idempotent: true, Timeout: reportPatience}
 	callListener     = rpc.Call[struct{}, health.Listener]{Pattern: "POST /https", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callProxy        = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callTally        = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: observePatience}

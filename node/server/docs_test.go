@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/openapi"
 )
 
@@ -19,7 +20,7 @@ var update = flag.Bool("update", false, "write the generated files")
 // TestRoutesAreDocumented compares openapi.json and the table of docs/reference/API.md with the routes.
 func TestRoutesAreDocumented(t *testing.T) {
 	t.Parallel()
-	groups := New(Config{Identity: &mesh.Identity{}}).routeGroups()
+	groups := New(Config{Identity: &mesh.Identity{}, Events: &events.Log{}}).routeGroups()
 	login := reflect.TypeFor[remote.Login]()
 	document, err := openapi.Document(t.Context(), openapi.Config{Root: "../..", Groups: groups, StatusOf: statusOf,
 		RawFields: map[string]reflect.Type{"RemoteRequest.Login": login, "BackupSource.Login": login}})

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -61,6 +62,15 @@ func timeParam(r *http.Request, name string) (at time.Time, err error) {
 		}
 	}
 	return at, nil
+}
+
+func durationParam(r *http.Request, name string) (time.Duration, error) {
+	text := cmp.Or(r.URL.Query().Get(name), "0")
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 {
+		return 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s: %.100q is not a duration", name, text), Hint: "Write 500ms or 2h, for example."}
+	}
+	return d, nil
 }
 
 // searchVersion is the version of State whose nodes search logs and filter events. Older ones ignore the request for that.

@@ -84,6 +84,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callUsage, n.ownUsage),
 		rpc.Serve(callDisk, n.ownDisk),
 		rpc.Serve(callUsageHistory, n.ownUsageHistory),
+		rpc.Serve(callUsageReport, n.meter.Report),
 		rpc.Serve(callListener, n.ownListener),
 		rpc.Serve(callProxy, n.ownProxy),
 		rpc.Serve(callTakenPorts, n.ownTakenPorts),

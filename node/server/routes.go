@@ -210,6 +210,7 @@ func (n *Server) ingressRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[bool]("all", "All systems, and unknown hosts. It needs rights to all systems."), onlyServiceParam,
 			route.Query[string]("host", "Only requests for this host."), route.Query[string]("node", "Only requests that arrived at this node."),
 			route.Query[uint]("status", "Only this status and higher ones."), route.Query[time.Time]("since", "Only requests that ended from this time on."),
+			route.Query[string]("slower_than", "Only requests whose `wait_seconds` exceed this duration, such as `500ms`."),
 			route.Query[uint]("tail", "Only so many of the newest, at most 10000. Default: 100."), route.Query[string]("after", "Only what is newer than the answer with this `cursor`.")},
 		Answer: route.JSON[api.AccessLog](),
 	}, {
@@ -588,6 +589,14 @@ func (n *Server) metricsRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without one, the machine that `node` names."),
 			route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageHistory](),
+	}, {
+		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageReport),
+		ID: "getUsageReport", Summary: "Show use, stalls and response times within the last week",
+		Params: route.Params{route.Query[time.Time]("since", "Default: `last` before `until`."), route.Query[time.Time]("until", "Default: now."),
+			route.Query[string]("last", "A duration, such as `24h`. Default: `1h`."),
+			route.Query[uint]("periods", "Divide the time into about so many periods, at most 1500. Default: 60."), onlySystem,
+			route.Query[string]("service", "Only this service, in place of the machines."), route.Query[string]("node", "Only this node."), staleHeader},
+		Answer: route.JSON[api.UsageReport](),
 	}, {
 		Pattern: "GET /metrics", Right: access.Look, OfNoSystem: true, Handler: n.getMetrics,
 		ID: "getMetrics", Summary: "Scrape a node", Details: alsoForScrapers,

@@ -5,21 +5,34 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+)
+
+const (
+	reportPatience = 10 * time.Second // a node may read a whole week
+	defaultPeriods = 60
 )
 
 func (n *Server) newMeter() *usage.Meter {
-	return usage.New(usage.Config{Node: n.id.ID, State: n.known.State, Measure: n.cfg.Agent.Measure, Disk: func() (size, free int64) {
-		space := n.cfg.Replica.Disk.Space()
-		return space.Size, space.Free
-	}})
+	return usage.New(usage.Config{Node: n.id.ID, State: n.known.State, Measure: n.cfg.Agent.Measure, Dir: filepath.Join(n.cfg.Dir, "samples"), Log: n.cfg.Log,
+		Disk: func() (size, free int64) {
+			space := n.cfg.Replica.Disk.Space()
+			return space.Size, space.Free
+		},
+		Ingress: func(ctx context.Context) accesslog.Stats {
+			stats, _ := proxy.Home(n.cfg.Dir).Stats(ctx) // its next answer has these requests too
+			return stats.Ingress
+		}})
 }
 
 // presentNodes returns the sorted ids of the members that have not left.
@@ -74,6 +87,9 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if of.Name == "" && r.URL.Query().Get("node") == "" {
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the request names neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
+	}
 	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
 	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
 	answers, missing := rpc.OnEach(r.Context(), callUsageHistory, n.present, nodes, query, n.ownUsageHistory).Split()
@@ -104,12 +120,60 @@ func (n *Server) historySubject(r *http.Request, s *state.State) (of usage.Servi
 	case q.Get("node") != "":
 		id, err := n.nodeParam(r)
 		return of, []string{id}, err
-	case of.Name == "":
-		return of, nil, &api.Error{Code: api.CodeUsage, Message: "the request names neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
 	}
 	return of, presentNodes(s), nil
 }
 
 func (n *Server) ownUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
 	return n.meter.History(q), nil
+}
+
+func (n *Server) getUsageReport(r *http.Request) (any, error) {
+	s := n.known.State()
+	of, nodes, err := n.historySubject(r, s)
+	if err != nil {
+		return nil, err
+	}
+	q, err := parseReportTime(r, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	only := r.URL.Query().Get("system") // it may have been undeployed since
+	shown := shownSystems(r, s)
+	q.Of = of
+	q.All = only == "" && access.MaySeeAll(r.Context(), s)
+	for system := range s.Systems.All() {
+		q.Systems = append(q.Systems, system)
+	}
+	q.Systems = slices.DeleteFunc(append(q.Systems, only), func(system string) bool { return system == "" || !shown(system) })
+	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.meter.Report).Split()
+	return usage.JoinReports(s, q, reports, missing), nil
+}
+
+// parseReportTime cuts the time to what nodes keep.
+func parseReportTime(r *http.Request, now time.Time) (usage.ReportQuery, error) {
+	since, badSince := timeParam(r, "since")
+	until, badUntil := timeParam(r, "until")
+	periods, badPeriods := intParam(r, "periods", 0)
+	last, badLast := durationParam(r, "last")
+	if err := cmp.Or(badSince, badUntil, badLast, badPeriods); err != nil {
+		return usage.ReportQuery{}, err
+	}
+	if until.IsZero() || until.After(now) {
+		until = now
+	}
+	if since.IsZero() {
+		since = until.Add(-cmp.Or(last, time.Hour))
+	}
+	oldest := now.Add(-usage.Retention)
+	switch {
+	case !until.After(oldest):
+		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "until is more than a week ago", Hint: "Nodes keep the samples of one week."}
+	case !since.Before(until):
+		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "since is not before until, or not in the past",
+			Hint: "The node's clock says " + now.UTC().Format(time.RFC3339) + "."}
+	case since.Before(oldest):
+		since = oldest
+	}
+	return usage.NewReportQuery(since, until, cmp.Or(periods, defaultPeriods)), nil
 }

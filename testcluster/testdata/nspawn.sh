@@ -53,5 +53,5 @@ while [ $status = 133 ]; do
 	status=0
 	systemd-nspawn --quiet --boot --directory "$root" --machine "$name" --register no --keep-unit --console pipe \
 		--link-journal no --resolv-conf off --timezone off --capability CAP_NET_ADMIN,CAP_BPF --system-call-filter 'bpf pidfd_getfd keyctl' \
-		-- --unit multi-user.target || status=$?
+		-- --unit multi-user.target systemd.setenv=ISONOMIA_TEST_SHARED_MACHINE=1 || status=$?
 done

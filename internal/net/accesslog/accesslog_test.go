@@ -26,12 +26,12 @@ func read(t *testing.T, dir string, q Query) (ids string, end Cursor) {
 func TestQueries(t *testing.T) {
 	dir, now := filepath.Join(t.TempDir(), "new"), time.Now()
 	w := NewWriter(dir, slog.Default())
-	w.Add(Entry{ID: "a", System: "shop", Host: "x.shop.test", Site: "*.shop.test", Status: 200})
+	w.Add(Entry{ID: "a", System: "shop", Host: "x.shop.test", Site: "*.shop.test", Status: 200, Wait: 2 * time.Second})
 	w.Add(Entry{ID: "b", System: "blog", Path: "/shop\n\xff", Service: "web", Status: 502, Time: now})
 	w.Flush()
 	_, middle := read(t, dir, Query{})
 	os.Truncate(segmentPath(dir, 1), 1000) // as after a crash
-	w.Add(Entry{ID: "c", System: "shop", Status: 404})
+	w.Add(Entry{ID: "c", System: "shop", Status: 404, Wait: time.Second, Duration: time.Hour})
 	w.Flush()
 	os.Truncate(segmentPath(dir, 1), segmentSize)
 	w.Add(Entry{ID: "d"})
@@ -39,7 +39,7 @@ func TestQueries(t *testing.T) {
 	_, end := read(t, dir, Query{})
 	for q, want := range map[Query]string{
 		{}: "abcd", {Limit: 3}: "bcd", {System: "shop"}: "ac", {Host: "*.shop.test"}: "a", {Host: "x.shop.test"}: "a", {Service: "web"}: "b",
-		{MinStatus: 400}: "bc", {Since: now}: "b", {After: middle}: "cd", {After: end}: "",
+		{MinStatus: 400}: "bc", {Since: now}: "b", {After: middle}: "cd", {After: end}: "", {SlowerThan: time.Second, Limit: 1}: "a",
 	} {
 		if got, next := read(t, dir, q); got != want || next != end {
 			t.Errorf("%+v: got %q up to %d, want %q up to %d", q, got, next, want, end)

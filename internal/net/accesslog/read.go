@@ -24,6 +24,8 @@ type Query struct {
 	Since     time.Time // requests that ended at this time or later
 	After     Cursor    // entries that were written after the Read that returned it
 	Limit     int       // only the last so many
+	// SlowerThan goes by Entry.Wait, so a long upload, download or WebSocket is not slow.
+	SlowerThan time.Duration
 }
 
 // Cursor is a position in a log: a segment's number, and below it an offset.
@@ -99,6 +101,9 @@ func (q Query) collect(entries []Entry, lines []byte) []Entry {
 }
 
 func (q Query) matches(e Entry) bool {
+	if q.SlowerThan > 0 && e.Wait <= q.SlowerThan {
+		return false
+	}
 	return (q.System == "" || q.System == e.System) && (q.Host == "" || q.Host == e.Host || q.Host == e.Site) &&
 		(q.Service == "" || q.Service == e.Service) && e.Status >= q.MinStatus && !e.Time.Add(e.Duration).Before(q.Since)
 }

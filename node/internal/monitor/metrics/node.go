@@ -80,6 +80,11 @@ func (n *Node) collectMachine(c *collector) {
 	c.metric("node_disk_used_bytes", "Space that is not available on the file system of the data directory.").ifKnown(n.Usage.Used.Disk)
 	c.metric("node_disk_reserved_bytes", "Space that services have reserved.").ifKnown(reserved.Disk)
 	c.metric("node_disk_capacity_bytes", "The node's attribute disk.").ifKnown(has.Disk)
+	stalls := c.metric("node_stall_seconds_total", "Time in which its work has waited: for cpu, memory or disk, or by steal.", "resource")
+	stalls.ifKnown(n.Usage.StallSeconds.CPU, "cpu")
+	stalls.ifKnown(n.Usage.StallSeconds.Memory, "memory")
+	stalls.ifKnown(n.Usage.StallSeconds.Disk, "disk")
+	stalls.ifKnown(n.Usage.StallSeconds.Steal, "steal")
 }
 
 func (n *Node) collectRaft(c *collector) {

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/quantity"
@@ -13,11 +14,15 @@ import (
 // is believed only about its own instances.
 func Join(s *state.State, readings map[string]Reading, missing map[string]string, shown func(system string) bool) api.Usage {
 	out := api.Usage{Nodes: []api.NodeUsage{}, Instances: []api.InstanceUsage{}}
+	var sites []Site
 	for id, n := range s.Nodes.All() {
 		if n.Left || n.Removed {
 			continue
 		}
-		out.Nodes = append(out.Nodes, api.NodeUsage{Node: n.Name, Capacity: Capacity(n), Reserved: Reserved(s, id), Used: readings[id].Used, Missing: missing[id]})
+		out.Nodes = append(out.Nodes, api.NodeUsage{Node: n.Name, Capacity: Capacity(n), Reserved: Reserved(s, id), Used: readings[id].Used, Missing: missing[id],
+			Limit: readings[id].Limit, Stalls: readings[id].Stalls})
+		out.Others = append(out.Others, shownConsumers(readings[id].Others, n.Name, shown)...)
+		sites = append(sites, readings[id].Sites...)
 		newest := Newest(s, id)
 		for key, r := range s.Instances.Refs(id + "/") {
 			if !shown(r.System) || r.IsDisplaced() {
@@ -38,6 +43,52 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 	slices.SortStableFunc(out.Instances, func(a, b api.InstanceUsage) int {
 		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index))
 	})
+	slices.SortStableFunc(out.Others, func(a, b api.ConsumerUsage) int { return cmp.Compare(a.Node, b.Node) })
+	out.Sites = joinSites(sites, shown)
+	return out
+}
+
+// JoinReports is Join for the past.
+func JoinReports(s *state.State, q ReportQuery, reports map[string]Report, missing map[string]string) api.UsageReport {
+	out := api.UsageReport{Since: q.Since, Until: q.Until, StepSeconds: int64(q.Step.Seconds()), Nodes: []api.NodeReport{}, Consumers: []api.ConsumerUsage{}}
+	var sites []Site
+	for id, r := range reports {
+		out.Nodes = append(out.Nodes, api.NodeReport{Node: s.NodeName(id), Periods: append([]api.UsagePeriod{}, r.Periods...)})
+		out.Consumers = append(out.Consumers, shownConsumers(r.Consumers, s.NodeName(id), q.shows)...)
+		sites = append(sites, r.Sites...)
+	}
+	for id, why := range missing {
+		out.Nodes = append(out.Nodes, api.NodeReport{Node: s.NodeName(id), Periods: []api.UsagePeriod{}, Missing: why})
+	}
+	slices.SortFunc(out.Nodes, func(a, b api.NodeReport) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortStableFunc(out.Consumers, func(a, b api.ConsumerUsage) int { return cmp.Compare(a.Node, b.Node) })
+	out.Sites = joinSites(sites, q.shows)
+	return out
+}
+
+func shownConsumers(all []api.ConsumerUsage, node string, shown func(system string) bool) (out []api.ConsumerUsage) {
+	for _, c := range all {
+		if c.System == "" || shown(c.System) {
+			c.Node = node
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+// joinSites adds up what has arrived at different nodes.
+func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
+	sums := map[subject]Histogram{}
+	for _, site := range all {
+		if shown(site.System) {
+			site.add(sums[site.subject()])
+			sums[site.subject()] = site.Histogram
+		}
+	}
+	out := []api.SiteUsage{}
+	for _, who := range slices.SortedFunc(maps.Keys(sums), subject.compare) {
+		out = append(out, api.SiteUsage{System: who.System, Service: who.Name, Responses: sums[who].responses()})
+	}
 	return out
 }
 

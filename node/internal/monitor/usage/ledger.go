@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"time"
@@ -20,7 +21,7 @@ type Counters struct {
 	Own      []int               // the process ids of keeper and proxy; 0: none runs
 }
 
-// Start is one run of a program: of an instance, a replica, a one-off, a build, a verification or a drill. Its counters only rise.
+// Start is one run of a program: of an instance, a replica, a one-off, a build, a verification or a drill.
 type Start struct {
 	ID, Instance string
 	CPU          time.Duration
@@ -46,9 +47,14 @@ type Service struct {
 type Reading struct {
 	Used      api.Resources       `json:"used"`
 	Instances map[string]Instance `json:"instances"` // by key
+	Limit     api.Resources       `json:"limit,omitzero"`
+	Others    []api.ConsumerUsage `json:"others,omitempty"` // than instances
+	Stalls    api.Stalls          `json:"stalls,omitzero"`  // of the last minute, like Sites
+	Sites     []Site              `json:"sites,omitempty"`
 
-	CPUSeconds *float64           `json:"-"` // of the machine, since its boot
-	Services   map[Service]Totals `json:"-"`
+	StallSeconds api.Stalls         `json:"-"` // since the agent started
+	CPUSeconds   *float64           `json:"-"` // of the machine, since its boot
+	Services     map[Service]Totals `json:"-"`
 }
 
 // Instance is what an instance uses.
@@ -73,11 +79,17 @@ type ledger struct {
 	unbroken int
 	based    bool
 
-	machine, machineBefore figures
-	services               map[Service]*account
-	instances              map[string]*instance
-	starts                 map[string]lastCPU
-	ports                  map[int]api.Traffic
+	heard time.Time // the keeper's last answer
+
+	machine      machine
+	machineTotal figures       // since the agent started
+	last         sample        // all of the last measurement
+	others       rows          // its consumers that are no instances
+	kills        []health.Kill // with their ages when they were heard
+	services     map[Service]*account
+	instances    map[string]*instance
+	starts       map[string]lastStart
+	ports        map[int]api.Traffic
 }
 
 // account is what a service has used on this node. It outlasts the service's instances.
@@ -95,21 +107,24 @@ type instance struct {
 	restarts int // -1: not known
 }
 
-type lastCPU struct {
+type lastStart struct {
 	seen time.Time
-	cpu  time.Duration
+	Start
 }
 
 // forgetStart is how long a start is remembered that the keeper has not mentioned. If it came back as a new one, all its time would count again.
 const forgetStart = time.Minute
 
 func newLedger(node string, now time.Time) *ledger {
-	return &ledger{node: node, began: now, at: now, machine: unknown, services: map[Service]*account{}, instances: map[string]*instance{},
-		starts: map[string]lastCPU{}, ports: map[int]api.Traffic{}}
+	return &ledger{node: node, began: now, at: now, heard: now, machine: machine{totals: unknown}, machineTotal: unknown,
+		services: map[Service]*account{}, instances: map[string]*instance{}, starts: map[string]lastStart{}, ports: map[int]api.Traffic{}}
 }
 
-func (l *ledger) add(s *state.State, c Counters, machine figures, now time.Time) {
-	l.at, l.span, l.machine, l.machineBefore = now, now.Sub(l.at), machine, l.machine
+func (l *ledger) add(s *state.State, c Counters, m machine, now time.Time) {
+	l.span = now.Sub(l.at)
+	l.at = now
+	l.others = rows{}
+	l.last = sample{now, l.span, rows{}}
 	owners := make(map[int]*account, len(l.ports))
 	for key, r := range s.Instances.Refs(l.node + "/") {
 		in := l.open(r)
@@ -122,8 +137,10 @@ func (l *ledger) add(s *state.State, c Counters, machine figures, now time.Time)
 			}
 		}
 	}
+	var w waits
 	if c.Measured {
-		l.addStarts(c.Starts)
+		w = l.addStarts(c.Starts)
+		l.addKills(c.Kills)
 		l.addTraffic(c.Traffic, owners)
 		l.based, l.unbroken = true, l.unbroken+1
 	} else {
@@ -131,6 +148,50 @@ func (l *ledger) add(s *state.State, c Counters, machine figures, now time.Time)
 	}
 	maps.DeleteFunc(l.instances, func(_ string, in *instance) bool { return !in.seen.Equal(now) })
 	maps.DeleteFunc(l.services, func(_ Service, a *account) bool { return !a.seen.Equal(now) })
+	l.sumUp(m, w)
+}
+
+// sumUp completes the last sample: the consumers, the machine, and the rest that the consumers do not explain.
+func (l *ledger) sumUp(m machine, w waits) {
+	for name, a := range l.services {
+		l.last.of(name.subject()).addAll(new(l.increases(a.last)))
+	}
+	for who, f := range l.others {
+		*f = l.increases(*f)
+		l.last.of(who).addAll(f)
+	}
+	consumed := l.last.consumed()
+	whole := m.since(l.machine, l.span, w)
+	if !m.shared && l.unbroken > 0 {
+		for _, used := range []measure{cpu, memory, diskIO} {
+			l.others.of(foreign)[used] = max(0, whole[used]-consumed[used])
+		}
+		l.last.rows[foreign] = l.others[foreign]
+	}
+	if m.cores.Group != "" && !whole.has(cpu) {
+		whole[cpu] = consumed[cpu]
+	}
+	l.last.rows[wholeMachine] = &whole
+	for _, f := range l.last.rows {
+		if f.has(memory) {
+			f[peak] = max(f.orZero(peak), f[memory])
+		}
+	}
+	l.machine = m
+	l.machineTotal.extend(&whole)
+}
+
+// addKills books the new ones. A victim may have grown and died between two measurements, so its size counts as a peak.
+func (l *ledger) addKills(all []health.Kill) {
+	for _, k := range all {
+		if k.Age < l.at.Sub(l.heard) {
+			f := l.last.of(subject{cmp.Or(k.Victim.Work, health.ForeignWork), Service{k.Victim.System, k.Victim.Service}})
+			f.add(kills, 1)
+			f[peak] = max(f.orZero(peak), float64(max(k.Victim.Memory, k.Limit)))
+		}
+	}
+	l.kills = all
+	l.heard = l.at
 }
 
 // open readies the entries of an instance and its service for a measurement.
@@ -159,28 +220,44 @@ func (in *instance) countRestarts(n int, youngerThanAgent bool) {
 }
 
 // count books the increase of a counter.
-func (l *ledger) count(a *account, m measure, before, now float64) float64 {
-	more := max(0, now-before) // it falls if an orphan ends outside a control group, or a new keeper resumes from saved counts
+func (l *ledger) count(a *account, m measure, before, now float64) {
+	more := max(0, now-before) // it falls if a new keeper resumes from saved counts
 	if !l.based {
 		more = 0
 	}
 	a.total.add(m, more)
 	a.last.add(m, more)
-	return more
 }
 
-func (l *ledger) addStarts(starts []Start) {
+func (l *ledger) addStarts(starts []Start) (w waits) {
 	for _, st := range starts {
-		if in := l.instances[st.Instance]; in != nil {
-			in.last.add(cpu, l.count(in.account, cpu, l.starts[st.ID].cpu.Seconds(), st.CPU.Seconds()))
-			if st.Memory > 0 {
-				in.last.add(memory, float64(st.Memory))
-				in.account.last.add(memory, float64(st.Memory))
-			}
+		before := l.starts[st.ID].Start
+		if !l.based {
+			before = st
 		}
-		l.starts[st.ID] = lastCPU{l.at, st.CPU}
+		w.add(before, st)
+		used := st.since(before)
+		if in := l.instances[st.Instance]; in != nil {
+			in.last.addAll(&used)
+			in.account.last.addAll(&used)
+			in.account.total.add(cpu, used[cpu])
+		} else {
+			l.others.of(subject{cmp.Or(st.Work, health.ServiceWork), Service{st.System, st.Service}}).addAll(&used)
+		}
+		l.starts[st.ID] = lastStart{l.at, st}
 	}
-	maps.DeleteFunc(l.starts, func(_ string, st lastCPU) bool { return l.at.Sub(st.seen) > forgetStart })
+	maps.DeleteFunc(l.starts, func(_ string, st lastStart) bool { return l.at.Sub(st.seen) > forgetStart })
+	return w
+}
+
+func (st Start) since(before Start) figures {
+	f := unknown
+	f[cpu] = max(0, st.CPU-before.CPU).Seconds() // it falls if an orphan ends outside a control group
+	f[diskIO] = float64(max(0, st.IO-before.IO))
+	if st.Memory > 0 {
+		f[memory] = float64(st.Memory)
+	}
+	return f
 }
 
 func (l *ledger) addTraffic(ports map[int]api.Traffic, owners map[int]*account) {
@@ -195,22 +272,32 @@ func (l *ledger) addTraffic(ports map[int]api.Traffic, owners map[int]*account) 
 	maps.Copy(l.ports, ports)
 }
 
-// rates turns the increases of the last measurement into rates. After a measurement that failed, their span is not known.
-func (l *ledger) rates(last figures) figures {
+// increases drops those that follow a measurement that failed, because their span is not known.
+func (l *ledger) increases(last figures) figures {
 	if l.unbroken < 2 {
-		return last.since(unknown, l.span)
+		return last.since(unknown)
 	}
-	return last.since(figures{}, l.span)
+	return last
 }
 
-func (l *ledger) machineRates() figures { return l.machine.since(l.machineBefore, l.span) }
+func (l *ledger) rates(last figures) figures { return l.increases(last).per(l.span) }
 
 func resources(f figures) api.Resources {
 	return api.Resources{CPU: known(f[cpu]), Memory: known(f[memory]), Disk: known(f[disk])}
 }
 
 func (l *ledger) reading() Reading {
-	out := Reading{Used: resources(l.machineRates()), CPUSeconds: known(l.machine[cpu]), Instances: map[string]Instance{}, Services: map[Service]Totals{}}
+	out := Reading{Used: resources(l.last.rates(wholeMachine)), CPUSeconds: l.machine.hostCPU, StallSeconds: stallsOf(l.machineTotal),
+		Instances: map[string]Instance{}, Services: map[Service]Totals{}}
+	if l.machine.cores.Group != "" {
+		out.Limit.CPU = known(l.machine.cores.Amount)
+	}
+	if l.machine.memory.Group != "" {
+		out.Limit.Memory = known(l.machine.memory.Amount)
+	}
+	for _, who := range l.others.sorted() {
+		out.Others = append(out.Others, consumerOf(who, l.others[who], l.span))
+	}
 	for key, in := range l.instances {
 		i := Instance{Used: resources(l.rates(in.last))}
 		if in.restarts >= 0 {

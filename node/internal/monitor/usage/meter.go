@@ -1,4 +1,4 @@
-// Package usage measures what a node and its services use, and remembers the last hour.
+// Package usage measures what a node and its services use, and remembers the last week. See DESIGN.md.
 //
 // The counters of the kernel and the keeper begin anew with each process. The ledger adds up their increases by service,
 // from zero at the start of the agent. So a total falls only to zero, which Prometheus reads as a reset.
@@ -6,9 +6,12 @@ package usage
 
 import (
 	"context"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -16,7 +19,8 @@ import (
 
 const (
 	// Step is the time between two points of the history.
-	Step = 15 * time.Second
+	Step          = 15 * time.Second
+	proxyPatience = 2 * time.Second
 	// Points is the length of the history.
 	Points = int(time.Hour / Step)
 
@@ -30,15 +34,22 @@ type Config struct {
 	State   func() *state.State
 	Measure func(context.Context) Counters
 	Disk    func() (size, free int64)
+	Ingress func(context.Context) accesslog.Stats // zero without an answer
+	Dir     string                                // of the samples
+	Log     *slog.Logger
 }
 
 // Meter measures once in each Step, and when it is asked.
 type Meter struct {
-	cfg   Config
-	asked chan struct{} // capacity 1
+	cfg      Config
+	asked    chan struct{} // capacity 1
+	kernel   kernel
+	archive  *archive
+	pressure atomic.Pointer[datedPressure]
 
 	mu       sync.Mutex // guards what follows
 	ledger   *ledger
+	sites    siteLedger
 	history  *history
 	measured chan struct{} // closed after the next measurement
 }
@@ -46,36 +57,62 @@ type Meter struct {
 // New returns a Meter that measures nothing before Run.
 func New(cfg Config) *Meter {
 	now := time.Now()
-	return &Meter{cfg: cfg, asked: make(chan struct{}, 1), ledger: newLedger(cfg.Node, now), history: newHistory(now), measured: make(chan struct{})}
+	return &Meter{cfg: cfg, asked: make(chan struct{}, 1), kernel: newKernel(), archive: newArchive(cfg.Dir),
+		sites: siteLedger{began: now}, ledger: newLedger(cfg.Node, now), history: newHistory(now), measured: make(chan struct{})}
 }
 
 // Run measures until ctx ends.
 func (m *Meter) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		next := m.measure(ctx)
+	writing, stopWriting := context.WithCancel(context.WithoutCancel(ctx))
+	var writer sync.WaitGroup
+	writer.Go(func() { m.archive.run(writing, m.cfg.Log) })
+	defer writer.Wait()
+	defer stopWriting()
+	for due := time.Now(); ctx.Err() == nil; {
+		var requests accesslog.Stats
+		if !time.Now().Before(due) { // a proxy that hangs must not delay every answer
+			requests = m.askProxy(ctx)
+		}
+		due = m.measure(ctx, requests)
+		next := due
 		if soonest := time.Now().Add(minSpan); next.Before(soonest) {
 			next = soonest
 		}
 		wait.Until(ctx, next, m.asked)
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.archive.add(m.history.closeMinute())
 	return nil
 }
 
+func (m *Meter) askProxy(ctx context.Context) accesslog.Stats {
+	ctx, cancel := context.WithTimeout(ctx, proxyPatience)
+	defer cancel()
+	return m.cfg.Ingress(ctx)
+}
+
 // measure returns when the next point of the history is due.
-func (m *Meter) measure(ctx context.Context) time.Time {
+func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time {
 	ctx, cancel := context.WithTimeout(ctx, keeperPatience)
 	defer cancel()
-	counters, machine, s := m.cfg.Measure(ctx), readMachine(m.cfg.Disk()), m.cfg.State()
+	counters := m.cfg.Measure(ctx)
+	counters.Starts = append(counters.Starts, ownStarts(counters.Own)...)
+	machine := m.kernel.read(m.cfg.Disk())
+	s := m.cfg.State()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ledger.add(s, counters, machine, time.Now())
+	m.sites.add(requests, m.ledger.last.rows)
+	m.archive.add(m.history.add(m.ledger.last))
+	m.pressure.Store(pressureOf(m.ledger, m.history))
 	close(m.measured)
 	m.measured = make(chan struct{})
 	select {
 	case <-m.asked: // that is answered
 	default:
 	}
-	return m.history.record(m.ledger)
+	return m.history.due()
 }
 
 // Read measures, unless that has just been done. If ctx ends first, it returns the measurement before.
@@ -89,7 +126,11 @@ func (m *Meter) Read(ctx context.Context) Reading {
 	if time.Since(m.ledger.at) > 2*Step {
 		return Reading{}
 	}
-	return m.ledger.reading()
+	reading := m.ledger.reading()
+	minute := m.history.lastMinute()
+	reading.Stalls = stallsOf(minute.rates(wholeMachine))
+	reading.Sites = minute.sites()
+	return reading
 }
 
 // refresh returns a channel that is closed when the ledger is up to date.

@@ -3,13 +3,12 @@ package usage
 import (
 	"context"
 	"encoding/json"
-	"math"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -17,6 +16,8 @@ import (
 var (
 	epoch = time.Unix(1_500_000_000, 0)
 	web   = Service{"shop", "web"}
+
+	unmeasured = machine{totals: unknown}
 )
 
 // having returns a State with instances SERVICE.VERSION on node n.
@@ -61,12 +62,12 @@ func TestTotalsBeginAtZeroAndNeverFall(t *testing.T) {
 		{"and found again", []Start{start("web.1", "b", 4)}, 4001, 8, "[10,11,1,100,0.1]"},
 	} {
 		l.add(having("web.1", "web.2"), Counters{Measured: step.starts != nil, Starts: step.starts, Traffic: map[int]api.Traffic{80: {Sent: step.sent}},
-			Restarts: map[string]int{"n/web.1": step.restarts}}, unknown, l.at.Add(10*time.Second))
+			Restarts: map[string]int{"n/web.1": step.restarts}}, unmeasured, l.at.Add(10*time.Second))
 		r := l.reading()
 		total := r.Services[web]
 		wantJSON(t, step.what, []any{total.CPUSeconds, total.Sent, total.Restarts, total.Memory, r.Instances["n/web.1"].Used.CPU}, step.want)
 	}
-	if l.add(having(), Counters{Measured: true}, unknown, epoch.Add(time.Hour)); len(l.services)+len(l.instances)+len(l.starts)+len(l.ports) > 0 {
+	if l.add(having(), Counters{Measured: true}, unmeasured, epoch.Add(time.Hour)); len(l.services)+len(l.instances)+len(l.starts)+len(l.ports) > 0 {
 		t.Errorf("something is left: %+v", l)
 	}
 }
@@ -75,8 +76,8 @@ func TestHistory(t *testing.T) {
 	t.Parallel()
 	l, h := newLedger("n", epoch), newHistory(epoch)
 	measure := func(after time.Duration, instance string, starts ...Start) {
-		l.add(having(instance), Counters{Measured: true, Starts: starts}, unknown, l.at.Add(after))
-		h.record(l)
+		l.add(having(instance), Counters{Measured: true, Starts: starts}, unmeasured, l.at.Add(after))
+		h.add(l.last)
 	}
 	measure(0, "web.1", start("web.1", "", 50))
 	measure(Step/3, "web.1", start("web.1", "", 65)) // somebody asks
@@ -92,41 +93,25 @@ func TestHistory(t *testing.T) {
 	}
 	measure(time.Hour-3*Step, "web.3", start("web.3", "", 0))
 	wantJSON(t, "an hour later", h.until(web, l.at).Memory, "[null,100,"+strings.Repeat("null,", Points-3)+"100]")
-	if measure(time.Hour, "other.1"); h.series[web] != nil {
+	if measure(time.Hour, "other.1"); len(h.closed) != 1 {
 		t.Error("it is never forgotten")
 	}
 }
 
-func TestHistoryIsBounded(t *testing.T) {
-	t.Parallel()
-	const services = 1000
-	l, h := newLedger("n", epoch), newHistory(epoch)
-	for round := range 4 {
-		names, c := make([]string, services), Counters{Measured: true}
-		for i := range names {
-			names[i] = strconv.Itoa(round*services + i)
-			c.Starts = append(c.Starts, start(names[i], "", 1))
-		}
-		l.add(having(names...), c, unknown, l.at.Add(Step))
-		h.record(l)
-	}
-	if len(h.series) != 1+services+maxGone || h.series[Service{"shop", "2000"}] == nil {
-		t.Errorf("%d series, or not the newest", len(h.series))
-	}
-}
+func noProxy(context.Context) accesslog.Stats { return accesslog.Stats{} }
 
 func TestMeter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		m := New(Config{Node: "n", State: func() *state.State { return having("web.1") }, Disk: func() (int64, int64) { return 10, 3 }, Measure: func(ctx context.Context) Counters {
+		m := New(Config{Node: "n", Dir: t.TempDir(), Ingress: noProxy, State: func() *state.State { return having("web.1") }, Disk: func() (int64, int64) { return 10, 3 }, Measure: func(ctx context.Context) Counters {
 			if time.Since(began) > time.Minute {
 				<-ctx.Done()
 				return Counters{}
 			}
 			return Counters{Measured: true, Starts: []Start{{Instance: "n/web.1", CPU: time.Since(began) / 4}}}
 		}})
-		go func() { _ = m.Run(t.Context()) }()
+		defer run(t, m)()
 		time.Sleep(40 * time.Second)
 		wantJSON(t, "when asked", m.Read(t.Context()).Services[web].CPUSeconds, "10")
 		ago := time.Since(time.Unix(Times(time.Now())[Points-1], 0))
@@ -159,9 +144,12 @@ func TestJoin(t *testing.T) {
 	wantJSON(t, "nodes", got.Nodes, `[{"node":"n1","capacity":{"memory":1024},"reserved":{"cpu":0.5,"memory":0,"disk":0},"used":{},"missing":"down"}]`)
 }
 
-func TestBusySeconds(t *testing.T) {
-	t.Parallel()
-	if got := busySeconds([]byte("cpu  100 200 400 9999 9999 800 1600 9999 50 50\ncpu0 1")); got != 31 || !math.IsNaN(busySeconds(nil)) {
-		t.Error(got)
+func run(t *testing.T, m *Meter) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- m.Run(ctx) }()
+	return func() {
+		cancel()
+		<-done
 	}
 }
