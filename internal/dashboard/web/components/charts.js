@@ -1,33 +1,58 @@
-// The last hour of a service or a node.
-import { bytes, clock, NONE, percent, rounded } from "../lib/format.js";
+// The past of a service or a node.
+import { dayAndMinute, NONE } from "../lib/format.js";
 import { h, html, useLayoutEffect, useState } from "../lib/html.js";
 import { useAnswer, useQuery } from "../lib/query.js";
+import { useParam } from "../lib/router.js";
 import { useStore } from "../lib/store.js";
 import { dark } from "../lib/theme.js";
 import { useWidth } from "../lib/width.js";
+import { consumerTable, siteTable } from "./consumers.js";
+import { segmented } from "./controls.js";
+import { MEASURES } from "./measures.js";
 import { failure, partial, section } from "./page.js";
 
-/** @type {Record<Exclude<keyof Api["UsageSeries"], "node">, {title: string, format: (n: number) => string, least: number}>} */
-const MEASURES = {
-  cpu: { title: "Processor, of one core", format: percent, least: 0.01 },
-  memory: { title: "Memory", format: bytes, least: 1e6 },
-  disk: { title: "Disk", format: bytes, least: 1e6 },
-  connections: { title: "Connections", format: (n) => `${rounded(n)}/s`, least: 1 },
-  received: { title: "Received", format: (n) => `${bytes(n)}/s`, least: 100 },
-  sent: { title: "Sent", format: (n) => `${bytes(n)}/s`, least: 100 },
-};
 const COLOURS = 5;
+const PERIODS = 360;
 
-/** @param {{history?: Api["UsageHistory"], measure: keyof typeof MEASURES}} props */
+/** @type {Map<string, string>} */
+const RANGES = new Map([
+  ["Hour", "1h"],
+  ["Day", "24h"],
+  ["Week", "168h"],
+]);
+
+/** @param {string} at */
+const inSeconds = (at) => Date.parse(at) / 1000;
+
+/**
+ * Returns the beginnings of all periods, also of those without samples.
+ * @param {Api["UsageReport"]} report
+ */
+function timesOf({ since, until, step_seconds: step }) {
+  const first = Math.floor(inSeconds(since) / step) * step;
+  return Array.from({ length: Math.ceil((inSeconds(until) - first) / step) }, (_, i) => first + i * step);
+}
+
+/** @param {Api["NodeReport"][]} nodes @param {number[]} times @param {import("./measures.js").Measure} measure */
+const linesOf = (nodes, times, measure) =>
+  nodes.flatMap(({ node, periods }, i) => {
+    const byTime = new Map(periods?.map((period) => [inSeconds(period.at), period]));
+    return Object.entries(measure.lines).map(([name, read], j) => ({
+      name: name === "node" ? node : name,
+      colour: `var(--series-${(i + j) % COLOURS})`,
+      values: times.map((at) => byTime.get(at)).map((period) => (period && read(period)) ?? null),
+    }));
+  });
+
+/** @param {{history?: Api["UsageReport"], measure: keyof typeof MEASURES}} props */
 function Chart({ history, measure }) {
   const { title, format, least } = MEASURES[measure];
   const plot = useAnswer(() => import("./plot.js"), "").data?.plot;
   const [ref, width] = useWidth();
   const [cursor, onCursor] = useState(/** @type {number | null} */ (null));
-  const times = history?.times ?? [];
-  const lines = (history?.series ?? [])
-    .map((series, i) => ({ name: series.node, colour: `var(--series-${i % COLOURS})`, values: series[measure] ?? [] }))
-    .filter(({ values }) => values.length > 0);
+  const times = history ? timesOf(history) : [];
+  const nodes = history?.nodes.filter(({ periods }) => periods?.length) ?? [];
+  const lines = linesOf(nodes, times, MEASURES[measure]).filter(({ values }) => values.some((value) => value !== null));
   useLayoutEffect(() => {
     if (!plot || !ref.current || lines.length === 0 || width === 0) return undefined;
     const chart = plot(ref.current, { width, times, lines, format, least, onCursor });
@@ -47,7 +72,7 @@ function Chart({ history, measure }) {
     <figure class="card padded chart">
       <figcaption class="row small">
         <strong class="grow">${title}</strong>
-        <span class="muted">${cursor !== null && clock((times[cursor] ?? 0) * 1000)}</span>
+        <span class="muted">${cursor !== null && dayAndMinute((times[cursor] ?? 0) * 1000)}</span>
       </figcaption>
       <ul class="legend">
         ${legend}
@@ -59,9 +84,21 @@ function Chart({ history, measure }) {
 
 /** @param {{of: Params, measures: (keyof typeof MEASURES)[]}} props */
 export function Charts({ of, measures }) {
-  const { data, error } = useQuery("/v1/usage/history", of);
-  return section("Last hour", [
-    html`<div class="charts">${measures.map((measure) => h(Chart, { history: data, measure }))}</div>`,
-    error ? failure(error) : partial(Object.keys(data?.missing ?? {}).join(", ")),
-  ]);
+  const [chosen, choose] = useParam("last");
+  const range = RANGES.has(chosen) ? chosen : "Hour";
+  const { data, error } = useQuery("/v1/usage/report", { ...of, last: RANGES.get(range), periods: PERIODS });
+  const consumers = data?.consumers ?? [];
+  const sites = data?.sites ?? [];
+  const shown = measures.concat(sites.length > 0 ? ["responses", "requests"] : []);
+  const missing = (data?.nodes ?? []).filter((each) => each.missing).map((each) => `${each.node} (${each.missing})`);
+  return section(
+    `Last ${range.toLowerCase()}`,
+    [
+      html`<div class="charts">${shown.map((measure) => h(Chart, { history: data, measure }))}</div>`,
+      error ? failure(error) : partial(missing.join(", ")),
+      !of.service && consumers.length > 0 && consumerTable(consumers),
+      sites.length > 0 && siteTable(sites),
+    ],
+    segmented("Time", [...RANGES.keys()], range, choose),
+  );
 }

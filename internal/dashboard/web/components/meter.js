@@ -8,7 +8,8 @@ export const widthOf = (part, whole) => ({ width: `${whole > 0 ? Math.min(100, (
 
 /** @param {Api["NodeUsage"] | undefined} usage @param {keyof Api["Resources"]} resource */
 export function meter(usage, resource) {
-  const [used, reserved = 0, capacity = 0] = [usage?.used[resource], usage?.reserved[resource], usage?.capacity[resource]];
+  const [used, reserved = 0] = [usage?.used[resource], usage?.reserved[resource]];
+  const capacity = usage?.limit?.[resource] ?? usage?.capacity[resource] ?? 0;
   const [format, unit] = resource === "cpu" ? [rounded, " cores"] : [bytes, ""];
   const unreserved = used !== undefined && (resource === "disk" ? `${bytes(capacity - used)} free` : "None reserved");
   return html`

@@ -1,9 +1,12 @@
 // uPlot in the page's style. It is loaded with the first chart.
-import { clock } from "../lib/format.js";
+import { clock, day } from "../lib/format.js";
 import uPlot from "../third-party/uplot.js";
 
-const LEAST_SECONDS = 300; // the axis of a young service grows from this to an hour
-const TICK_SECONDS = [60, 120, 300, 600, 900, 1800, 3600];
+const LEAST_SECONDS = 300; // the axis of a young service grows from this to the whole range
+const TICK_SECONDS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 5760].map((minutes) => minutes * 60);
+
+/** @param {number} at in milliseconds */
+const tick = (at) => (clock(at).startsWith("00:00") ? day(at) : clock(at).slice(0, 5));
 
 /**
  * @typedef {object} Plot
@@ -43,7 +46,7 @@ export function plot(element, { width, times, lines, format, least, onCursor }) 
         space: 56,
         incrs: TICK_SECONDS,
         grid: { show: false },
-        values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)),
+        values: (_, ticks) => ticks.map((at) => tick(at * 1000)),
       },
       {
         ...axis,

@@ -36,6 +36,9 @@ export function duration(seconds) {
   return `${Math.floor(seconds / size)} ${unit}`;
 }
 
+/** @param {number} n */
+export const seconds = (n) => (n < 1 ? duration(n) : `${rounded(n)} s`);
+
 /** @param {number} at @param {number} now both in milliseconds */
 export function relative(at, now) {
   const seconds = (now - at) / 1000;
@@ -48,6 +51,9 @@ export const clock = (at) => new Date(at).toTimeString().slice(0, 8);
 
 /** @param {string | number} at */
 export const day = (at) => new Date(at).toDateString().slice(4, 10);
+
+/** @param {string | number} at */
+export const dayAndMinute = (at) => `${day(at)}, ${clock(at).slice(0, 5)}`;
 
 /** @param {string | number} at */
 export const moment = (at) => `${new Date(at).toDateString()}, ${clock(at)}`;

@@ -62,7 +62,7 @@ export function NodePage({ overview, node }) {
           ${gauge("Processor", meter(usage, "cpu"))}${gauge("Memory", meter(usage, "memory"))}${gauge("Disk", meter(usage, "disk"))}
         </div>
       `,
-      h(Charts, { of: { node }, measures: ["cpu", "memory", "disk"] }),
+      h(Charts, { of: { node }, measures: ["cpu", "memory", "stalls", "disk"] }),
       (instances.length > 0 || replicas.length === 0) &&
         section(
           "Instances",
