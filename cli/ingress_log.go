@@ -27,12 +27,16 @@ func newAccessLogCommand(c *console) *cobra.Command {
 		Short: "Show the requests that the ingress has answered, from all nodes",
 		Long: "Show the requests to a system's hosts: time, node, client, status, request, the bytes in the bodies of request and\n" +
 			"response, duration, and the service that answered.",
-		Example:           "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n  isonomia ingress log --json | jq .response_bytes",
+		Example: "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n" +
+			"  isonomia ingress log --slower-than 2s --since 12h\n  isonomia ingress log --json | jq .response_bytes",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, _ *api.Client, _ []string) (err error) {
 			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
 				return err
+			}
+			if query.SlowerThan < 0 {
+				return usagef("for example --slower-than 500ms", "--slower-than %v is negative", query.SlowerThan)
 			}
 			return endOfStream(cmd.Context(), c.showAccessLog(cmd.Context(), query, follow))
 		}),
@@ -46,6 +50,7 @@ func newAccessLogCommand(c *console) *cobra.Command {
 	flags.StringVar(&query.Host, "host", "", "only requests for this `HOST`")
 	flags.StringVar(&query.Service, "service", "", "only requests for this `SERVICE`")
 	flags.IntVar(&query.MinStatus, "status", 0, "only responses with this `STATUS` or a higher one")
+	flags.DurationVar(&query.SlowerThan, "slower-than", 0, "only requests whose service took longer than this `DURATION` to begin its response")
 	flags.StringVar(&query.Node, "on", "", "only requests that arrived at this `NODE`")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	_ = cmd.RegisterFlagCompletionFunc("service", completeServices(c))

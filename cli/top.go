@@ -33,13 +33,18 @@ type topView struct {
 func newTopCommand(c *console) *cobra.Command {
 	var view topView
 	var once bool
+	var since, until string
 	cmd := &cobra.Command{
 		Use:   "top [services|nodes]",
 		Short: "Show what nodes and services use",
 		Long: "Show the processor, memory and disk of each node, and the processor, memory, traffic and restarts of each service\n" +
-			"instance. CPU is in cores. A dash stands for what is not measured.\n\n" +
+			"instance. CPU is in cores. A dash stands for what is not measured. STALLS are the shares of the last minute in which\n" +
+			"a node's work waited. Below follow what else runs, Isonomia included, and the response times of published services.\n\n" +
+			"With --since, show a time within the last week: each node's course with its largest consumer, and the peaks of all\n" +
+			"consumers. A shorter time has finer steps, down to a minute, and so has top nodes.\n\n" +
 			"In a terminal the view is live: c, m, t, r and n change the order, and q ends it. Otherwise it is printed once.",
-		Example:   "  isonomia top\n  isonomia top services --sort memory | head\n  isonomia top --json | jq .nodes",
+		Example: "  isonomia top\n  isonomia top services --sort memory | head\n  isonomia top --json | jq .nodes\n" +
+			"  isonomia top --since 12h\n  isonomia top nodes --since 02:30 --until 03:30",
 		Args:      between(0, 1),
 		ValidArgs: []string{topServices, topNodes},
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -48,6 +53,9 @@ func newTopCommand(c *console) *cobra.Command {
 			}
 			if !slices.Contains(topOrders, view.order) {
 				return usagef("the orders are "+strings.Join(topOrders, ", "), "top cannot sort by %q", view.order)
+			}
+			if since != "" || until != "" {
+				return c.showPast(cmd.Context(), client, view, since, until)
 			}
 			u, err := client.Usage(cmd.Context(), view.system)
 			switch {
@@ -65,6 +73,8 @@ func newTopCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&view.system, "system", "", "show only the services of the system with this `NAME`")
 	cmd.Flags().StringVar(&view.order, "sort", topOrders[0], "`ORDER` of the services: "+strings.Join(topOrders, ", "))
 	cmd.Flags().BoolVar(&once, "once", false, "print once, also in a terminal")
+	cmd.Flags().StringVar(&since, "since", "", "show the past from this `TIME`: RFC 3339, a time of day, or how long ago, for example 12h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "show the past up to this `TIME`; without --since, the hour before it")
 	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topOrders, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -79,7 +89,21 @@ func (v topView) render(u api.Usage, p painter, height int) string {
 		return firstLines(services, height)
 	}
 	nodes = firstLines(nodes, max(height/3, height-1-strings.Count(services, "\n"))) + "\n"
-	return nodes + firstLines(services, height-strings.Count(nodes, "\n"))
+	return nodes + stack(height-strings.Count(nodes, "\n"), services, v.renderOthers(u.Others, p), renderSites("LAST MINUTE", u.Sites, p))
+}
+
+// stack puts empty lines between tables, and shortens the longest until all fit into a height.
+func stack(height int, tables ...string) string {
+	tables = slices.DeleteFunc(tables, func(text string) bool { return text == "" })
+	all := strings.Join(tables, "\n")
+	for most := height; most > 1 && strings.Count(all, "\n") > height; most-- {
+		var short []string
+		for _, text := range tables {
+			short = append(short, firstLines(text, most))
+		}
+		all = strings.Join(short, "\n")
+	}
+	return firstLines(all, height)
 }
 
 // firstLines shortens a text to n lines, the last of which counts what is left out.
@@ -93,11 +117,12 @@ func firstLines(text string, n int) string {
 
 func renderNodeUsage(nodes []api.NodeUsage, p painter) string {
 	var t table
-	t.head(p, "NODE", "CPU", "RESERVED", "MEMORY", "RESERVED", "DISK")
+	t.head(p, "NODE", "CPU", "RESERVED", "MEMORY", "RESERVED", "DISK", "STALLS")
 	var notes strings.Builder
 	for _, n := range nodes {
-		t.row(plain(n.Node), usedOf(n.Used.CPU, n.Capacity.CPU, inCores, p), plain(inCores(n.Reserved.CPU)),
-			usedOf(n.Used.Memory, n.Capacity.Memory, inBytes, p), plain(inBytes(n.Reserved.Memory)), usedOf(n.Used.Disk, n.Capacity.Disk, inBytes, p))
+		t.row(plain(n.Node), usedOf(n.Used.CPU, cmp.Or(n.Limit.CPU, n.Capacity.CPU), inCores, p), plain(inCores(n.Reserved.CPU)),
+			usedOf(n.Used.Memory, cmp.Or(n.Limit.Memory, n.Capacity.Memory), inBytes, p), plain(inBytes(n.Reserved.Memory)),
+			usedOf(n.Used.Disk, n.Capacity.Disk, inBytes, p), stallsCell(n.Stalls, p))
 		if n.Missing != "" {
 			notes.WriteString(p.yellow(oneLine(n.Node+" is not measured: "+n.Missing)) + "\n")
 		}

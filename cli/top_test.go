@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -30,5 +31,33 @@ func TestTop(t *testing.T) {
 	u.Nodes, u.Instances = slices.Repeat(u.Nodes, 20), slices.Repeat(u.Instances, 20)
 	if got := (topView{}).render(u, painter{}, 21); strings.Count(got, "\n") != 21 || !strings.HasSuffix(got, "and 49 more\n") {
 		t.Errorf("in 21 lines:\n%s", got)
+	}
+}
+
+func TestTopShowsPressure(t *testing.T) {
+	t.Parallel()
+	night := time.Date(2030, 1, 31, 2, 0, 0, 0, time.Local)
+	stalls := api.Stalls{CPU: new(0.001), Memory: new(0.5)}
+	build := api.ConsumerUsage{Node: "n1", Work: "build", System: "shop", Service: "web", Used: api.Resources{Memory: new(900.0)}, Kills: 1}
+	site := api.SiteUsage{System: "shop", Service: "web", Responses: api.Responses{Requests: 7, MeanSeconds: 40}}
+	n := newFakeNode(t)
+	n.answer("GET /v1/usage", api.Usage{Nodes: []api.NodeUsage{{Node: "n1", Limit: api.Resources{CPU: new(0.25)}, Stalls: stalls}},
+		Others: []api.ConsumerUsage{{Node: "n1", Work: "isonomia"}}, Sites: []api.SiteUsage{site}})
+	n.answer("GET /v1/usage/report", api.UsageReport{Since: night, Until: night.Add(2 * time.Hour), StepSeconds: 3600, Consumers: []api.ConsumerUsage{build},
+		Nodes: []api.NodeReport{{Node: "n2", Missing: "it is down"}, {Node: "n1", Periods: []api.UsagePeriod{
+			{At: night.Add(time.Hour), WorstAt: night.Add(67 * time.Minute), Stalls: stalls, Kills: 1, Largest: &build, Slowest: &site}}}}})
+	for command, want := range map[string][]string{
+		"top": {"n1 - / 0.25 - - - - memory 50%", "Isonomia n1", "shop/web 7 0 40.0 s over 30 s"},
+		"top --since 12h": {"n2 are missing: it is down", "02:00 - - - - - no samples 03:00",
+			"memory 50% build of shop/web at 03:07 1 killed for memory; shop/web took 40.0 s", "build of shop/web n1 - - - 900 B - - 1"},
+		"top --until 03:00 --json": {`"worst_at"`},
+	} {
+		wantContains(t, strings.Join(strings.Fields(invoke(t, n, strings.Fields(command)).out), " "), want...)
+	}
+	invoke(t, n, []string{"top", "--since", "dusk"}).want(t, 2)
+	for text, ago := range map[string]time.Duration{"01:30": 30 * time.Minute, "23:00": 3 * time.Hour, "2d": 48 * time.Hour} {
+		if got, err := parseTimeFlag("--since", text, night); night.Sub(got) != ago {
+			t.Errorf("%s is %v, %v", text, got, err)
+		}
 	}
 }

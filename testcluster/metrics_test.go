@@ -250,6 +250,7 @@ func (m *monitored) board(t *testing.T) {
 func (m *monitored) rights(t *testing.T) {
 	token := strings.TrimSpace(m.output(t, "api-token", "create", "guest", "--role", "deployer", "--system", "other"))
 	for path, want := range map[string]string{"/metrics?node=n3&cluster=1": "isonomia_cluster_node_up", "/v1/usage": `"instances":[]`, "/v1/discovery/services": "[]",
+		"/v1/usage/report": `"work":"service"`, "/v1/usage/report?system=default": `"work":"isonomia"`, "/v1/usage/report?service=load": api.CodeDenied,
 		"/metrics?node=n3&instance=default/load:http@n3": api.CodeNotFound,
 		"/v1/usage/history?node=n3":                      `"times"`, "/v1/usage/history?service=load": api.CodeDenied, "/v1/profile?kind=heap&system=other": api.CodeDenied} {
 		r := m.n1.Exec(t.Context(), "/usr/bin/curl", "-sS", "--cacert", dataDir+"/prometheus/ca.pem", "--oauth2-bearer", token, "https://n1:7443"+path)
@@ -273,6 +274,7 @@ func (m *monitored) withoutQuorum(t *testing.T) {
 	m.Node(1).PowerOff()
 	m.Node(2).PowerOff()
 	says(t, cli(t, m.n1, "top"), 0, "n2 is not measured", "n3 is not measured")
+	says(t, cli(t, m.n1, "top", "--since", "1h"), 0, "the samples of n2 are missing", "Isonomia")
 	Await(t, "metrics without a quorum", smokeTimeout, func() error {
 		metrics, err := bodyAt(t, m.n1.API(), "http://node/metrics")
 		if !strings.Contains(metrics, `code="no_quorum"`) {
