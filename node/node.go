@@ -307,7 +307,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
-		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }})
+		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }, Memory: func() plan.MemoryUse { return n.api.MemoryUse() }})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
@@ -387,7 +387,8 @@ func (n *Node) openAgent(context.Context) error {
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		},
-		Tally: func(ctx context.Context, q health.TallyQuery) health.Tallies { return n.api.Tally(ctx, q) }})
+		Tally:    func(ctx context.Context, q health.TallyQuery) health.Tallies { return n.api.Tally(ctx, q) },
+		TallyAll: func(ctx context.Context, q health.TallyQuery) (health.Tallies, bool) { return n.api.TallyAll(ctx, q) }})
 	n.looks = newLooks()
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,

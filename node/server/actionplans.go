@@ -34,15 +34,15 @@ func (n *Server) previewDrain(ctx context.Context, req api.DrainRequest) (api.Ac
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	return drainPlan(s, req, func(system string) bool { return access.MaySee(ctx, s, system) })
+	return drainPlan(s, req, n.measureMemory(ctx, s), func(system string) bool { return access.MaySee(ctx, s, system) })
 }
 
-func drainPlan(s *state.State, req api.DrainRequest, visible func(system string) bool) (api.ActionPlan, error) {
+func drainPlan(s *state.State, req api.DrainRequest, memory plan.MemoryUse, visible func(system string) bool) (api.ActionPlan, error) {
 	node, then, err := decideDrain(s, req, visible)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	plans, err := whatIf(s, then, nil, visible)
+	plans, err := whatIf(s, then, nil, memory, visible)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}

@@ -35,8 +35,8 @@ func TestActionPlans(t *testing.T) {
 	}
 
 	home := c.S.NodeName(c.Instance("db").Node)
-	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, func(string) bool { return true })), "Action:move Service:db", "its data move with it")
-	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, func(string) bool { return false })), "Plans:[]")
+	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, nil, func(string) bool { return true })), "Action:move Service:db", "its data move with it")
+	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, nil, func(string) bool { return false })), "Plans:[]")
 
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: there is no snapshot")
 	says(restore(api.RestoreRequest{Service: "web"}), "refused: web has no managed state")

@@ -81,6 +81,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callUnanswered, n.handleUnanswered),
 		rpc.Serve(callAddresses, n.ownAddresses),
 		rpc.Serve(callTally, n.ownTally),
+		rpc.Serve(callPressure, n.ownPressure),
 		rpc.Serve(callUsage, n.ownUsage),
 		rpc.Serve(callDisk, n.ownDisk),
 		rpc.Serve(callUsageHistory, n.ownUsageHistory),

@@ -53,19 +53,21 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	var silent, silentProxies map[string]string
 	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
 	ports.Go(func() { seen.Proxies, silentProxies = n.askProxies(ctx, s) })
-	ports.Go(func() { seen.Requests = n.Tally(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}) })
+	var untallied []string
+	ports.Go(func() {
+		seen.Requests, untallied = n.tally(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)
+	})
+	ports.Go(func() { n.askPressures(ctx, s, presentNodes(s), patience) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)
-	for id := range silent {
+	for _, id := range slices.Concat(state.SortedKeys(silent), state.SortedKeys(silentProxies), untallied) {
 		seen.Unheard[id] = true
 	}
-	for id := range silentProxies {
-		seen.Unheard[id] = true
-	}
+	seen.Pressures = n.pressures.all()
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
-			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing}
+			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut}
 	}
 	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), replicaObstacles(s)
 	seen.MisplacedReplicas = misplacedReplicas(s)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -16,6 +17,20 @@ const maxTallyPeriods = 100
 
 // Tally adds up the recent requests at all nodes that serve an ingress and answer.
 func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies {
+	all, _ := n.TallyAll(ctx, q)
+	return all
+}
+
+// tallyPatience is long, because requests matter most on a node that is slow.
+const tallyPatience = 3 * time.Second
+
+// TallyAll is Tally. complete is false if a node that is up has not answered.
+func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.Tallies, complete bool) {
+	all, unheard := n.tally(ctx, q, tallyPatience)
+	return all, len(unheard) == 0
+}
+
+func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.Duration) (_ health.Tallies, unheard []string) {
 	s, all := n.known.State(), health.Tallies{}
 	serves := func(id, system string) bool {
 		return slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return in.ServedBy(s.Nodes.At(id)) })
@@ -28,16 +43,21 @@ func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies 
 		}
 		return true
 	})
-	answers, _ := rpc.OnEach(ctx, callTally, n.present, nodes, q, n.ownTally).Split() // a silent node has problems of its own
+	answers, missing := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.ownTally).Split()
+	for id, why := range missing {
+		if why == rpc.Silent && n.whyGone(id) == "" {
+			unheard = append(unheard, id)
+		}
+	}
 	for id, answer := range answers {
 		all.Merge(answer, len(q.Ages), func(system string) bool { return serves(id, system) })
 	}
-	return all
+	return all, unheard
 }
 
 func (n *Server) ownTally(ctx context.Context, q health.TallyQuery) (health.Tallies, error) {
 	if len(q.Ages) > maxTallyPeriods {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "too many periods"}
 	}
-	return proxy.Home(n.cfg.Dir).Tally(ctx, q), nil
+	return proxy.Home(n.cfg.Dir).Tally(ctx, q)
 }

@@ -106,6 +106,7 @@ type Server struct {
 	present rpc.Cluster // skips the nodes that are gone
 
 	meter     *usage.Meter
+	pressures heardPressures
 	endpoints endpointCache
 	recoverer *recovery.Recoverer
 	poll      healthPoll
@@ -159,7 +160,7 @@ func (n *Server) Loops() []func(context.Context) error {
 	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
 		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
 	}
-	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
+	return []func(context.Context) error{n.meter.Run, n.followVoters, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
 		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses),
 		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
 }

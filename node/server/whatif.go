@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/serving"
@@ -40,7 +41,7 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
 	}
 	visible := func(system string) bool { return access.MaySee(r.Context(), s, system) }
-	plans, err := whatIf(s, then, quorum, visible)
+	plans, err := whatIf(s, then, quorum, n.measureMemory(r.Context(), s), visible)
 	if err != nil || req.Drained || len(ids) == 0 {
 		return plans, err
 	}
@@ -54,7 +55,7 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 }
 
 // whatIf returns a plan for each visible system. then is s with the nodes in question.
-func whatIf(s, then *state.State, quorum *api.Quorum, visible func(system string) bool) ([]api.Plan, error) {
+func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, visible func(system string) bool) ([]api.Plan, error) {
 	lost := quorum != nil && quorum.Lost
 	if !lost {
 		then = serving.Steered(plan.WithTakeOvers(then, time.Now()))
@@ -65,11 +66,13 @@ func whatIf(s, then *state.State, quorum *api.Quorum, visible func(system string
 		if !ok || !visible(name) {
 			continue
 		}
-		p, err := outlook(then, in, lost)
+		p, err := outlook(then, in, lost, memory)
 		if err != nil {
 			return nil, err
 		}
 		p.Warnings = append(p.Warnings, health.ForecastHosts(s, then, p)...)
+		p.Warnings = append(p.Warnings, memory.Warnings(then, p)...)
+		memory = memory.After(p)
 		plans = append(plans, apiForecast(then, p, lost))
 	}
 	if lost && len(plans) == 0 { // the answer is a list of plans, so the news needs one
@@ -85,7 +88,7 @@ func whatIf(s, then *state.State, quorum *api.Quorum, visible func(system string
 }
 
 func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
-	p, err := outlook(then, in, quorumLost)
+	p, err := outlook(then, in, quorumLost, nil)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -93,11 +96,11 @@ func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, er
 }
 
 // outlook returns what becomes of the instances of an intent.
-func outlook(then *state.State, in state.Intent, quorumLost bool) (plan.Plan, error) {
+func outlook(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
 	if quorumLost {
 		return health.WithoutQuorum(then, in.System), nil
 	}
-	p, diags := plan.Adaptation(then, in)
+	p, diags := memory.Repair(config.ParseKnown, then, in, nil)
 	if diags.HasErrors() {
 		return p, invalid(diags, in.Source)
 	}

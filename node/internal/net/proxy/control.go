@@ -99,10 +99,13 @@ func (h Home) Stats(ctx context.Context) (Stats, error) {
 	return Stats{}, err
 }
 
-// Tally returns the recent requests of all running proxies. One that hangs, or is of an earlier release, adds none.
-func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) accesslog.Tallies {
+// Tally returns the recent requests of all running proxies. One of an earlier release adds none; one that hangs is an error.
+func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) (accesslog.Tallies, error) {
 	body, _ := json.Marshal(q) // texts and numbers always encode
-	answers, _ := h.askAll(ctx, http.MethodPost, "/tally", body)
+	answers, err := h.askAll(ctx, http.MethodPost, "/tally", body)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, err
+	}
 	all := accesslog.Tallies{}
 	for _, answer := range answers {
 		var own accesslog.Tallies
@@ -110,7 +113,7 @@ func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) accesslog.Talli
 			all.Merge(own, len(q.Ages), func(string) bool { return true })
 		}
 	}
-	return all
+	return all, nil
 }
 
 func (h Home) askAll(ctx context.Context, method, path string, body []byte) ([][]byte, error) {

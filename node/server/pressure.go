@@ -1,0 +1,86 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// heardPressures keeps the last report of each node: a starved node is the one that does not answer.
+type heardPressures struct {
+	mu sync.Mutex // guards the fields; their maps are replaced, and never changed
+	// Both are by node id.
+	reports map[string]health.HeardPressure
+	memory  plan.MemoryUse
+}
+
+func (h *heardPressures) add(s *state.State, news map[string]health.Pressure) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	reports := map[string]health.HeardPressure{}
+	maps.Copy(reports, h.reports)
+	maps.DeleteFunc(reports, func(_ string, p health.HeardPressure) bool { return time.Since(p.At) > health.PressureSpan })
+	memory := plan.MemoryUse{}
+	for id := range reports {
+		memory[id] = h.memory[id]
+	}
+	for id, p := range news {
+		if hasMeasured := p.Memory > 0; hasMeasured {
+			reports[id] = health.HeardPressure{Pressure: p, At: time.Now()}
+			memory[id] = p.NodeMemory(s, id)
+		}
+	}
+	h.reports = reports
+	h.memory = memory
+}
+
+func (h *heardPressures) all() map[string]health.HeardPressure {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.reports
+}
+
+// MemoryUse returns what the nodes have last said of their memory. It asks nobody.
+func (n *Server) MemoryUse() plan.MemoryUse {
+	n.pressures.mu.Lock()
+	defer n.pressures.mu.Unlock()
+	return n.pressures.memory
+}
+
+// measureMemory is MemoryUse after all nodes were asked.
+func (n *Server) measureMemory(ctx context.Context, s *state.State) plan.MemoryUse {
+	n.askPressures(ctx, s, presentNodes(s), observePatience)
+	return n.MemoryUse()
+}
+
+func (n *Server) askPressures(ctx context.Context, s *state.State, nodes []string, patience time.Duration) {
+	news, _ := rpc.OnEach(ctx, callPressure.Within(patience), n.present, nodes, struct{}{}, n.ownPressure).Split()
+	n.pressures.add(s, news)
+}
+
+func (n *Server) ownPressure(context.Context, struct{}) (health.Pressure, error) {
+	return n.meter.Pressure().Brief(), nil
+}
+
+// followVoters has a voter hear the other voters, so that it knows what has become of a leader that it succeeds.
+// The leader hears all nodes when it looks for problems.
+func (n *Server) followVoters(ctx context.Context) error {
+	const (
+		pause    = 15 * time.Second
+		patience = 5 * time.Second
+	)
+	for wait.For(ctx, pause); ctx.Err() == nil; wait.For(ctx, pause) {
+		if voters := Voters(n.fsm); slices.Contains(voters, n.id.ID) && n.fsm.Leader() != n.id.ID {
+			n.askPressures(ctx, n.known.State(), voters, patience)
+		}
+	}
+	return nil
+}
