@@ -48,7 +48,7 @@ func TestSeedsFromOutside(t *testing.T) {
 	chosen, err := regexp.Compile(os.Getenv(outsideRoundsEnv))
 	succeeded(t, err)
 	if len(possibleRounds(1, chosen))+len(possibleRounds(3, chosen)) == 0 {
-		t.Fatalf("%s matches no OPERATION, FAULT or OPERATION+FAULT of %q and %q", outsideRoundsEnv, sorted(ownerOperations), sorted(outsideFaults))
+		t.Fatalf("%s matches no OPERATION, FAULT, OPERATION+FAULT or PRESSURE of %q, %q and %q", outsideRoundsEnv, sorted(ownerOperations), sorted(outsideFaults), sorted(outsidePressures))
 	}
 	first := testkit.Seed(t)
 	for i := range soak.Count(t, 2, 2, 30) {
@@ -66,17 +66,18 @@ func TestSeedsFromOutside(t *testing.T) {
 	}
 }
 
-// roundPlan is an operation, a fault, or both at once.
+// roundPlan is an operation, a fault, both at once, or a pressure.
 type roundPlan struct {
 	operation, fault string
-	brief            bool // the fault does not wait for its alert
+	pressure         string // comes alone
+	brief            bool   // the fault does not wait for its alert
 }
 
-func (p roundPlan) String() string { return strings.Trim(p.operation+"+"+p.fault, "+") }
+func (p roundPlan) String() string { return strings.Trim(p.operation+"+"+p.fault+p.pressure, "+") }
 
-// possibleRounds returns those with an operation, with a fault and with both, without the lists that are empty.
+// possibleRounds returns those with an operation, with a fault, with both and with a pressure, without the lists that are empty.
 func possibleRounds(hosts int, chosen *regexp.Regexp) [][]roundPlan {
-	var operations, faults, both []roundPlan
+	var operations, faults, both, pressures []roundPlan
 	add := func(list *[]roundPlan, p roundPlan) {
 		if hosts >= max(ownerOperations[p.operation].hosts, outsideFaults[p.fault].hosts) && chosen.MatchString(p.String()) {
 			*list = append(*list, p)
@@ -93,7 +94,10 @@ func possibleRounds(hosts int, chosen *regexp.Regexp) [][]roundPlan {
 			}
 		}
 	}
-	return slices.DeleteFunc([][]roundPlan{operations, faults, both}, func(list []roundPlan) bool { return len(list) == 0 })
+	for _, pressure := range sorted(outsidePressures) {
+		add(&pressures, roundPlan{pressure: pressure})
+	}
+	return slices.DeleteFunc([][]roundPlan{operations, faults, both, pressures}, func(list []roundPlan) bool { return len(list) == 0 })
 }
 
 // drawRounds repeats none, and so may return fewer.
@@ -154,10 +158,12 @@ func (r *outsideRound) play() {
 	if failsOver {
 		copied = r.copyUploads()
 	}
-	if r.fault != "" {
+	if r.fault+r.pressure != "" {
 		r.setPatience(shortPatience)
 	}
 	switch {
+	case r.pressure != "":
+		outsidePressures[r.pressure](r)
 	case r.fault == "":
 		operation.do(r)
 	case r.operation != "":
@@ -169,7 +175,7 @@ func (r *outsideRound) play() {
 	}
 	r.busy.Wait()
 	r.demand(healDemand{why: r.String()})
-	if r.fault != "" {
+	if r.fault+r.pressure != "" {
 		r.setPatience(usualPatience)
 	}
 	if len(r.afterwards) > 0 {

@@ -102,6 +102,8 @@ type struckFault struct {
 	name     string
 	cause    string // the node, subject or code of the alert that names it
 	harmless bool   // visitors and commands must not notice it
+	// culprit makes it a pressure: only if visitors suffer, an alert is due, and it has this in its message.
+	culprit string
 }
 
 // dataRewind takes an application back to a snapshot, a copy or a backup.

@@ -94,6 +94,7 @@ func TestOutsideRulesFindWhatIsPlanted(t *testing.T) {
 		"an outage while all is well":     {ruleServed, "no problem", func(j *outsideJournal) { j.changeLooks(spanning(150, 152), statusLook{}) }},
 		"a deploy that changes nothing":   {ruleServed, "version 2, not 3", func(j *outsideJournal) { j.commands[0].version = "3" }},
 		"an alert that names another":     {rulePaged, "no alert names n1", func(j *outsideJournal) { j.pages[0].Node = "n2" }},
+		"a pressure without its culprit":  {rulePaged, "have suffered", func(j *outsideJournal) { j.faults[0].culprit = "mail/worker" }},
 		"an alert that comes late":        {rulePaged, "no alert names n1", func(j *outsideJournal) { j.pages[0].from = 170 * time.Second }},
 		"an outage that outlasts a fault": {rulePaged, "no alert says why", func(j *outsideJournal) { j.faults[0].to, j.pages = 105*time.Second, nil }},
 		"an alert of a healthy site":      {rulePaged, "without a fault", func(j *outsideJournal) { j.pages = append(j.pages, pagerAlert{period: spanning(300, 310)}) }},

@@ -5,6 +5,7 @@ package testcluster
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -22,6 +23,8 @@ const (
 	noticeLimit = 15 * time.Second // until status knows of a fault
 	pageLimit   = time.Minute      // with shortPatience; the defaults make it minutes
 	healLimit   = 3 * time.Minute
+	// pressureLimit is how long a pressure may go unnamed. A shorter one is a spike, which pages nobody.
+	pressureLimit = 90 * time.Second
 )
 
 // calmTime is how long a site must have been well to count as whole.
@@ -177,7 +180,13 @@ func (j outsideJournal) lastCommand(before time.Duration) string {
 }
 
 func (j outsideJournal) justStruck(p period) bool {
-	return slices.ContainsFunc(j.faults, func(f struckFault) bool { return !f.harmless && p.overlaps(period{f.from, f.from + noticeLimit}) })
+	return slices.ContainsFunc(j.faults, func(f struckFault) bool {
+		limit := noticeLimit
+		if f.culprit != "" {
+			limit = pressureLimit
+		}
+		return !f.harmless && p.overlaps(period{f.from, f.from + limit})
+	})
 }
 
 // saidAllIsWell reports whether status did so before, throughout and after a period.
@@ -217,12 +226,27 @@ func (j outsideJournal) paged(from time.Duration, fits func(pagerAlert) bool) bo
 }
 
 func (f struckFault) namedBy(a pagerAlert) bool {
+	if f.culprit != "" {
+		return strings.Contains(a.Message, f.culprit)
+	}
 	return f.cause == a.Node || f.cause == a.Subject || f.cause == a.Code
+}
+
+// named reports whether an alert has named a fault while it lasted.
+func (j outsideJournal) named(f struckFault) bool {
+	return slices.ContainsFunc(j.pages, func(a pagerAlert) bool { return a.overlaps(f.period) && f.namedBy(a) })
+}
+
+func (j outsideJournal) failedDuring(p period) bool {
+	return slices.ContainsFunc(j.visits, func(v pageVisit) bool { return v.failure != "" && p.contains(v.to) })
 }
 
 func (j outsideJournal) unpagedFaults() (found []string) {
 	for _, f := range j.faults {
-		if min(f.to, j.now)-f.from > pageLimit && !j.paged(f.from, f.namedBy) {
+		if f.culprit != "" && f.to != notYet && j.failedDuring(f.period) && !j.named(f) {
+			found = append(found, fmt.Sprintf("visitors have suffered from %s (%v), and no alert says %q", f.name, f.period, f.culprit))
+		}
+		if f.culprit == "" && min(f.to, j.now)-f.from > pageLimit && !j.paged(f.from, f.namedBy) {
 			found = append(found, fmt.Sprintf("no alert names %s, the cause of %s (%v)", f.cause, f.name, f.period))
 		}
 	}

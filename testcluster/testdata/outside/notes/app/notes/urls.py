@@ -1,6 +1,7 @@
-"""POST /?NAME keeps a note. GET /?all lists the notes as md5sum would."""
+"""POST /?NAME keeps a note. GET /?all lists the notes as md5sum would. GET /?report is slow."""
 import hashlib
 import os
+import time
 
 from django.conf import settings
 from django.db import InterfaceError, OperationalError, connection
@@ -15,6 +16,8 @@ def answer(request):
     if request.method == "POST":
         Note.objects.get_or_create(name=query, defaults={"text": request.body.decode()})
         return "kept\n"
+    if query == "report":
+        time.sleep(3)
     if query == "all":
         return "".join(f"{hashlib.md5(n.text.encode()).hexdigest()}  {n.name}\n" for n in Note.objects.all())
     return f"{Note.objects.count()} notes\n"
