@@ -35,15 +35,16 @@ func (e *examination) checkRequests() {
 				continue
 			}
 			ofThisVersion := int(max(0, e.seen.Now.Sub(since)/requestPeriod)) + 1
-			e.checkVisitors(system, service, visits[0].Host, periods[:min(len(periods), ofThisVersion)])
+			e.checkVisitors(system, service, visits[0].Host, periods, periods[:min(len(periods), ofThisVersion)])
 		}
 	}
 }
 
-func (e *examination) checkVisitors(system, service, host string, periods []Tally) {
+// checkVisitors blames a version only for its own failures. A crowd outlasts a deployment.
+func (e *examination) checkVisitors(system, service, host string, periods, ofThisVersion []Tally) {
 	p := Problem{Code: RequestsFailing, System: system, Service: service, Hint: "isonomia logs " + service}
-	hanging := badRun(periods, Tally.hanging)
-	failing := badRun(periods, Tally.failing)
+	hanging := badRun(ofThisVersion, Tally.hanging)
+	failing := badRun(ofThisVersion, Tally.failing)
 	slow := badRun(periods, Tally.slow)
 	switch inVain := hanging.Unanswered + hanging.Refused; {
 	case hanging.lasts(failingPeriods) && inVain >= minFailures:

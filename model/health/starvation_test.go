@@ -67,6 +67,14 @@ func TestSlowSites(t *testing.T) {
 	}
 }
 
+func TestDeployHidesNoCrowd(t *testing.T) {
+	t.Parallel()
+	s := pressedScene(t, "")
+	s.seen.Now = modeltest.Epoch
+	s.visit(repeated(4, Tally{Requests: 9, Slow: 9})...)
+	s.expect(t, "site_slow/web", "")
+}
+
 func TestStarvedNodes(t *testing.T) {
 	t.Parallel()
 	const (
