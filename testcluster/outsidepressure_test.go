@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // outsidePressures break nothing, and leave too little of something.
@@ -33,23 +35,36 @@ func (r *outsideRound) endure() (named bool) {
 	return named
 }
 
+const namesWorker = "the largest consumer is mail/worker"
+
+// runWorker deploys a third system, whose worker runs a line of Python on a host.
+func (r *outsideRound) runWorker(n *Node, line string) (end func()) {
+	r.owner.insist(`isonomia deploy --yes mail --var node=%s --var "work=%s"`, n.Name, line)
+	return func() { r.owner.insist("isonomia undeploy --yes --system mail") }
+}
+
 // leakOn leaves the host small until its next boot.
 func (r *outsideRound) leakOn(n *Node) {
 	const smallHost = 768 << 20
 	limitMemory(r.t, n, smallHost)
-	defer r.note(struckFault{name: "a leak on " + n.Name, culprit: "the largest consumer is mail/worker", harmless: true})()
-	r.owner.edit("mail/services.hcl", `worker = \[.*\]`, fmt.Sprintf("worker = [%q]", n.Name))
-	r.owner.insist("isonomia deploy --yes mail")
+	defer r.note(struckFault{name: "a leak on " + n.Name, culprit: namesWorker, harmless: true})()
+	defer r.runWorker(n, "kept = [time.sleep(0.1) or b'x' * 2**22 for _ in range(512)]")()
 	if !r.endure() {
-		r.t.Fatal("no alert names the worker")
+		r.t.Error("no alert names the worker")
 	}
-	r.owner.insist("isonomia undeploy --yes --system mail")
 }
 
+// throttle has a worker take what is left. The owner deploys meanwhile.
 func (r *outsideRound) throttle(n *Node) {
-	defer r.note(struckFault{name: "a quarter of a core on " + n.Name, culprit: "short of processor time"})()
+	defer r.note(struckFault{name: "a quarter of a core on " + n.Name, culprit: n.Name + " is short of processor time"})()
+	defer r.runWorker(n, "while True: pass")()
 	defer limitProcessor(r.t, n, 0.25)()
+	r.busy.Go(func() { r.deployNext(notesApp) })
 	r.endure()
+	isStarved := func(p api.Problem) bool { return p.Code == "node_starved" && p.Node == n.Name }
+	if problems := r.status(notesApp).Problems; !slices.ContainsFunc(problems, isStarved) {
+		r.t.Errorf("status does not say that %s is starved: %+v", n.Name, problems)
+	}
 }
 
 func limitProcessor(t *testing.T, n *Node, cores float64) (lift func()) {

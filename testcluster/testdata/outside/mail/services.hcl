@@ -1,10 +1,13 @@
-# A worker that leaks 40 MiB a second, up to 2 GiB. Like most, it has no limit.
+# A worker that misbehaves once it is deployed. Like most, it has no limits.
 
 system = "mail"
 
+variable "node" {}
+variable "work" {}
+
 service "worker" {
   type = "process"
-  run { command = ["/usr/bin/python3", "-c", "import time; time.sleep(5); kept = [time.sleep(0.1) or b'x' * 2**22 for _ in range(512)]"] }
+  run { command = ["/usr/bin/python3", "-c", "import time\ntime.sleep(5)\n${var.work}"] }
 }
 
-distribution { pin = { worker = ["n1"] } }
+distribution { pin = { worker = [var.node] } }
