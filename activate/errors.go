@@ -66,6 +66,9 @@ func (e *ExitedError) Reason() string {
 // String returns a text for people: "exited with status 3 after 0.2 s".
 func (e Exit) String() string {
 	after := ShortDuration(e.After)
+	if e.OutOfMemory && e.Largest != "" {
+		return fmt.Sprintf("%s after %s (largest consumer: %s)", OutOfMemory(0), after, e.Largest)
+	}
 	if e.OutOfMemory {
 		return OutOfMemory(e.Memory) + " after " + after
 	}
@@ -83,7 +86,7 @@ func ShortDuration(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-// OutOfMemory describes the end of a process that ran out of memory. most is its limit in bytes; 0 means no limit.
+// OutOfMemory describes the end of a process that ran out of memory. most is its limit in bytes; 0: the machine was short.
 func OutOfMemory(most int64) string {
 	if most == 0 {
 		return "killed because the machine was out of memory,"

@@ -55,9 +55,11 @@ type Exit struct {
 	After  time.Duration // since its start
 	// Unleased says that the keeper ended the instance because the node's lease expired. This is not a failure of the instance.
 	Unleased bool
-	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
+	// OutOfMemory says that it has ended for lack of memory. Memory is its limit in bytes, if that was the cause.
+	// Otherwise the machine was short, and Largest describes the largest consumer, if that is known.
 	OutOfMemory bool
 	Memory      int64
+	Largest     string
 	// Stopped says that it was told to end.
 	Stopped bool
 }

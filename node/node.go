@@ -36,6 +36,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/chores"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/leader"
@@ -73,6 +74,7 @@ type Node struct {
 	audit   *events.Log
 	content *content.Store
 	builds  *build.Builder
+	chores  *chores.Set
 	relay   *relay.Relay
 	network *network.Network
 	leader  *leader.Leader
@@ -308,7 +310,8 @@ func (n *Node) openRaft(context.Context) error {
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
 		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }, Memory: func() plan.MemoryUse { return n.api.MemoryUse() }})
-	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
+	n.chores = chores.Open(n.cfg.Dir, n.emit)
+	n.builds = build.New(build.Config{Chores: n.chores, Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
 	return nil
@@ -381,7 +384,7 @@ func (n *Node) openAgent(context.Context) error {
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe,
-		Replica: recalling{replica, n.known}, Keeper: n.keeper, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
+		Replica: recalling{replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
 		FetchProcessImage: n.content.UnpackForProcess,
 		Emit:              n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {

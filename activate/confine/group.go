@@ -23,14 +23,18 @@ type Group struct {
 	holds   []string          // controllers in version 2
 	old     map[string]string // by controller: its directory in version 1
 	counted bool              // its first process was forked into its pids group of version 1
-	alarm   *os.File          // see OnOutOfMemory
+	alarm   *alarm            // see OnOutOfMemory
+
+	shortages, shortagesAbove *alarm // see countShortages
 }
 
 // Group makes the group of a start, with its limits.
-func (t *Tree) Group(id string, l Limits) (*Group, error) {
+func (t *Tree) Group(id string, l Limits) (*Group, error) { return t.group(id, l, t.budgeted) }
+
+func (t *Tree) group(id string, l Limits, countsMemory bool) (*Group, error) {
 	g := &Group{limits: l, holds: t.holds, old: map[string]string{}}
 	for c, root := range t.old {
-		if c == "pids" || c == "cpu" && l.CPU > 0 || c == "memory" && l.Memory > 0 { // entering costs milliseconds there
+		if c == "pids" || c == "cpu" && l.CPU > 0 || c == "memory" && (l.Memory > 0 || countsMemory) { // entering costs milliseconds there
 			g.old[c] = filepath.Join(root, nameOf(id))
 		}
 	}
@@ -49,6 +53,7 @@ func (t *Tree) Group(id string, l Limits) (*Group, error) {
 		g.Close()
 		return nil, err
 	}
+	g.countShortages()
 	return g, nil
 }
 
@@ -63,7 +68,7 @@ func (t *Tree) Find(id string, l Limits) (*Group, error) {
 			return &Group{dir: dir}, nil
 		}
 	}
-	g, err := t.Group(id, l)
+	g, err := t.group(id, l, isGroup(filepath.Join(t.old["memory"], nameOf(id)))) // earlier releases made none without a limit
 	if err == nil {
 		g.Born()
 	}
@@ -184,9 +189,9 @@ func (g *Group) Freeze(still bool) error {
 
 // Close removes the group, which must be empty.
 func (g *Group) Close() {
-	if g.alarm != nil {
-		g.alarm.Close()
-	}
+	g.alarm.close()
+	g.shortages.close()
+	g.shortagesAbove.close()
 	for _, dir := range g.old {
 		rmdir(dir)
 	}

@@ -1,7 +1,6 @@
 package confine
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,6 +21,8 @@ type Limits struct {
 	File   int64 `json:"file,omitempty"`   // bytes of a single file
 	// NoCore disables core dumps.
 	NoCore bool `json:"no_core,omitempty"`
+	// KillsOne lets the other processes live when the kernel kills one for lack of memory.
+	KillsOne bool `json:"-"`
 }
 
 const period = 100_000 // microseconds in which a share of a processor is measured; the kernel's default
@@ -38,10 +38,14 @@ type setting struct {
 
 // inVersion2 returns the settings for the limits, in the order in which to write them. inVersion1 does the same for version 1.
 func (l Limits) inVersion2() (list []setting) {
-	if l.Memory > 0 { // a partly killed service is in an untested state: kill all of it
+	if l.Memory > 0 {
 		list = append(list, setting{"memory", "memory.max", text(l.Memory), false}, setting{"memory", "memory.swap.max", "0", true})
 	}
-	list = append(list, setting{"memory", "memory.oom.group", "1", true})
+	together := "1" // a partly killed service is in an untested state
+	if l.KillsOne {
+		together = "0"
+	}
+	list = append(list, setting{"memory", "memory.oom.group", together, true})
 	if l.Tasks > 0 {
 		list = append(list, setting{"pids", "pids.max", text(l.Tasks), false})
 	}
@@ -185,69 +189,6 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 		out[unix.RLIMIT_NPROC] = uint64(l.Tasks)
 	}
 	return out
-}
-
-// OutOfMemory reports whether the kernel killed a process of the group for lack of memory.
-func (g *Group) OutOfMemory() bool {
-	files := []string{}
-	if g.dir != "" {
-		files = append(files, filepath.Join(g.dir, "memory.events"))
-	}
-	if dir := g.old["memory"]; dir != "" {
-		files = append(files, filepath.Join(dir, "memory.oom_control"))
-	}
-	for _, path := range files {
-		b, _ := os.ReadFile(path)
-		for line := range bytes.Lines(b) {
-			if n, ok := bytes.CutPrefix(bytes.TrimSpace(line), []byte("oom_kill ")); ok && !bytes.Equal(n, []byte("0")) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// killSoon is how long after the alarm the kernel may take to kill a process.
-const killSoon = time.Second
-
-// OnOutOfMemory calls f when the kernel has killed a process of the group for lack of memory, so that f can kill the
-// rest. Version 2 does that by itself. The notification ends with Close.
-func (g *Group) OnOutOfMemory(f func()) error {
-	dir := g.old["memory"]
-	if dir == "" {
-		return nil
-	}
-	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
-	if err != nil {
-		return os.NewSyscallError("eventfd", err)
-	}
-	alarm := os.NewFile(uintptr(fd), "alarm")
-	control, err := os.Open(filepath.Join(dir, "memory.oom_control"))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "cgroup.event_control"), fmt.Appendf(nil, "%d %d", fd, control.Fd()), 0)
-		control.Close()
-	}
-	if err != nil {
-		alarm.Close()
-		return err
-	}
-	g.alarm = alarm
-	go func() {
-		count := make([]byte, 8)
-		for {
-			if _, err := alarm.Read(count); err != nil {
-				return
-			}
-			// Groups above this one raise the alarm here, too. Then it concerns this one only if a process of it is killed.
-			for give := time.Now().Add(killSoon); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
-				if g.OutOfMemory() {
-					f()
-					return
-				}
-			}
-		}
-	}()
-	return nil
 }
 
 // Held returns the sorted names, as in models, of the resources that this machine can limit. It changes nothing.

@@ -6,6 +6,7 @@
 //
 //	HOME/isonomia.MARK/keeper     the keeper itself, in version 2 only
 //	HOME/isonomia.MARK/s-HASH     one per start, HASH of its id
+//	HOME/isonomia.MARK.chores/c-* one per build, verification or drill
 //
 // HOME is the cgroup of the agent that started the keeper. In version 2, a cgroup with processes cannot give
 // controllers to its children. HOME is then the nearest ancestor that can, so the groups lie beside the agent's.
@@ -42,6 +43,8 @@ type Tree struct {
 	holds []string          // controllers that groups in Root have
 	old   map[string]string // by controller: the root in its hierarchy of version 1
 	locks []*os.File        // on those roots, see lockOld
+
+	budgeted bool // see OpenBudget
 }
 
 // Of returns the cgroup v2 directory of a process, given its pid or "self".
@@ -391,6 +394,7 @@ func removeRoot(root string) {
 	for _, dir := range families {
 		_ = unix.Rmdir(dir)
 	}
+	removeTree(root + choresSuffix)
 	_ = unix.Rmdir(root)
 }
 

@@ -74,6 +74,7 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 		return nil, err
 	}
 	config := in.spec.containerConfig()
+	config.Score = k.budget.scoreOfNew()
 	spaces, err := config.MakeNamespaces(k.children.namespaces)
 	if err != nil {
 		return nil, err

@@ -138,14 +138,17 @@ func (e *ending) next() time.Duration {
 // mainEnded records how the main process ended. left says that it ended unasked and left other processes running.
 func (k *keeper) mainEnded(in *instance, ws syscall.WaitStatus, left bool) {
 	e := &Exit{Code: ws.ExitStatus(), At: time.Now().UTC(), After: time.Since(in.started), Left: left}
-	if e.OutOfMemory = in.group.OutOfMemory(); e.OutOfMemory {
-		e.Memory = in.spec.Limits.Memory
-	}
+	kill := k.noticeKills(in)
 	if ws.Signaled() {
 		e.Code, e.Signal = -1, ws.Signal()
 	}
 	in.mu.Lock()
 	e.Unleased, e.Stopped = in.unleased, in.stopped
+	if kill != nil && kill.explains(*e, in.spec, time.Since(kill.at)) {
+		e.OutOfMemory = true
+		e.Memory = kill.Limit
+		e.Largest = kill.Largest.String()
+	}
 	in.exit, in.state = e, Stopping
 	in.mu.Unlock()
 	k.changed(in.spec.ID)

@@ -36,6 +36,7 @@ type instance struct {
 	stops   chan time.Duration // grace of a stop; holds one, the shortest wins
 	said    chan struct{}      // capacity 1: a notify message needs the attention of mind
 	last    atomic.Pointer[Measurement]
+	kills   killWatch
 
 	mu       sync.Mutex // guards what follows
 	state    State
@@ -49,6 +50,7 @@ type instance struct {
 	final    uint64        // the count of dropped lines, fixed at Exited
 	gone     chan struct{} // closed at Exited
 	stopped  bool          // it was told to end
+	killed   bool          // see Status.Killed
 	thaw     *time.Timer   // ends a pause; nil: there is none
 }
 
@@ -66,7 +68,7 @@ func (in *instance) status() Status {
 		ID: in.spec.ID, State: in.state, PID: cmp.Or(in.heir, in.pid), StartedAt: in.started.UTC(), Age: time.Since(in.started),
 		Notified: in.notices.any, Ready: in.notices.ready, Text: in.notices.text, Exit: in.exit,
 		Reloading: in.notices.reloading, Hung: in.notices.hung, Until: in.notices.until, Delegate: in.notices.delegate,
-		Dropped: in.dropped(), Ports: in.spec.Ports, Woken: in.spec.Woken,
+		Dropped: in.dropped(), Ports: in.spec.Ports, Woken: in.spec.Woken, Killed: in.killed,
 	}
 }
 
@@ -142,7 +144,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	}
 	relative := &kin{mark: k.home.mark, id: spec.ID}
 	var err error
-	if in.group, err = k.groups.Group(spec.ID, spec.Limits); err != nil {
+	if in.group, err = k.groups.Group(spec.ID, spec.limits()); err != nil {
 		return nil, err
 	}
 	in.family = relative
@@ -180,8 +182,8 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: k.withNames(in, k.viewOf(spec, root)), user: user, group: in.group})
 	relative.main = in.pid
 	in.group.Born()
-	if in.pid != 0 { // the agent's may be lower, so that it outlives services when memory is short
-		_ = os.WriteFile(procPath(in.pid, "oom_score_adj"), []byte("0"), 0)
+	if in.pid != 0 {
+		confine.SetScore(in.pid, k.budget.scoreOfNew())
 	}
 	var errno syscall.Errno
 	if in.pid == 0 && errors.As(err, &errno) && errors.Unwrap(err) == nil { // a wrapped one is the view's
@@ -222,10 +224,11 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 	if in.notify != nil {
 		notices.Go(func() { readNotify(in.notify, func(n notice, pid int) { k.noticed(in, n, pid) }) })
 	}
-	if err := in.group.OnOutOfMemory(func() { in.family.signal(syscall.SIGKILL) }); err != nil {
-		k.log.Warn("cannot watch for out-of-memory kills: the service's other processes would keep running", "id", in.spec.ID, "error", err)
+	if err := in.group.OnOutOfMemory(func() { k.noticeKills(in) }); err != nil {
+		k.log.Warn("cannot watch for out-of-memory kills: they are noticed a second later", "id", in.spec.ID, "error", err)
 	}
 	k.outlive(in, exit)
+	in.kills.end()
 	in.spec.removeSockets()
 	in.out.drain(drainPatience)
 	if in.notify != nil {

@@ -37,6 +37,8 @@ type keeper struct {
 	proxy     *proxy
 	floating  *floating.Set
 	meter     meter
+	budget    memoryBudget
+	kills     killLog
 	network   network
 	launcher  launcher
 	ranges    oci.Ranges

@@ -13,6 +13,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -33,10 +34,19 @@ const (
 
 // Main is the keeper of dir. It returns after a shutdown request or SIGTERM, or at once if another keeper of dir
 // answers. It takes over the whole process: signals, umask, children, cgroup.
-func Main(dir string) error { return run(dir, true) }
+func Main(dir string) error { return run(dir, withBudget) }
 
-// run is Main; withCgroups false does without them, as where there are none. It forks on the thread that it is called on.
-func run(dir string, withCgroups bool) error {
+// confinement is how far a keeper uses control groups, where there are any.
+type confinement int
+
+const (
+	withoutCgroups confinement = iota
+	withCgroups
+	withBudget // it also shares out the node's memory
+)
+
+// run forks on the thread that it is called on.
+func run(dir string, how confinement) error {
 	left, err := readWill()
 	if err != nil {
 		return fmt.Errorf("take over from the keeper before: %w", err)
@@ -71,14 +81,14 @@ func run(dir string, withCgroups bool) error {
 	ended := make(chan error, 1)
 	go func() {
 		defer close(children.jobs)
-		ended <- keep(h, children, left, withCgroups, log)
+		ended <- keep(h, children, left, how, log)
 	}()
 	children.forkLoop()
 	return <-ended
 }
 
 // keep runs the services of a home until the keeper must end. left is the will of the keeper's previous program, or nil.
-func keep(h *home, children *children, left *will, withCgroups bool, log *slog.Logger) (err error) {
+func keep(h *home, children *children, left *will, how confinement, log *slog.Logger) (err error) {
 	unix.Umask(0o022)
 	stopReaping := func() {}
 	defer func() { stopReaping() }() // after all that waits for processes to be gone
@@ -92,7 +102,7 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 			return err
 		}
 	}
-	if withCgroups {
+	if how != withoutCgroups {
 		if groups, err = claimGroups(h, children, left); err != nil {
 			log.Info("no cgroups of version 2, processes are told apart by session and environment", "reason", err)
 		}
@@ -105,6 +115,9 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	defer lease.timer.Close()
 	k := newKeeper(h, children, groups, lease, log)
 	defer k.endLauncher()
+	if how == withBudget {
+		k.budget.open(groups)
+	}
 	if left == nil {
 		k.addresses.LoadTraffic(trafficFile(h.dir))
 	}
@@ -209,7 +222,10 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	served := make(chan struct{})
 	go func() { defer close(served); s.serve(l) }()
 	ctx, stopFollowing := context.WithCancel(context.Background())
+	var budget sync.WaitGroup
+	defer budget.Wait()
 	defer stopFollowing()
+	budget.Go(func() { k.keepBudget(ctx) })
 	go k.followNames(ctx)
 	go k.watchLease() // until run closes the timer
 	debug.FreeOSMemory()

@@ -26,7 +26,11 @@ import (
 // and what a script says to its notify socket, `BINARY tell NAME=VALUE ...`.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && strings.HasPrefix(os.Args[1], "keeper") {
-		err := run(os.Args[2], os.Args[1] == "keeper")
+		how := withoutCgroups
+		if os.Args[1] == "keeper" {
+			how = withBudget
+		}
+		err := run(os.Args[2], how)
 		if err == nil {
 			err = goleak.Find()
 		}

@@ -12,6 +12,9 @@ import (
 
 // A drill has a keeper of its own, which is killed with all its services.
 
+// ScratchMain is Main for such a keeper. Its memory is part of the budget of the node's keeper.
+func ScratchMain(dir string) error { return run(dir, withCgroups) }
+
 // scratchWeights are a tenth of the usual share of the processor, by the file of a control group that takes them.
 var scratchWeights = map[string]string{"cpu.weight": "10", "cpu.shares": "102"}
 
@@ -21,7 +24,7 @@ func (c *Client) Yield() {
 	if raw, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
 		_ = unix.Setpriority(unix.PRIO_PGRP, c.PID(), 20-raw)
 	}
-	for _, root := range notedGroups(c.dir) {
+	for _, root := range Groups(c.dir) {
 		for file, weight := range scratchWeights {
 			_ = os.WriteFile(filepath.Join(root, file), []byte(weight), 0) // a group has one of them at most
 		}
@@ -29,9 +32,10 @@ func (c *Client) Yield() {
 }
 
 // RemoveGroups removes the control groups that the killed keeper of dir has left.
-func RemoveGroups(dir string) { confine.Remove(notedGroups(dir)) }
+func RemoveGroups(dir string) { confine.Remove(Groups(dir)) }
 
-func notedGroups(dir string) []string {
+// Groups returns the roots of the control groups of the last keeper of dir.
+func Groups(dir string) []string {
 	note, _ := os.ReadFile(cgroupNote(dir)) // without it there are none
 	return strings.FieldsFunc(string(note), func(r rune) bool { return r == '\n' })
 }

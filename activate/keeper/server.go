@@ -213,6 +213,8 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		return send(c, reply{Floating: s.k.floating.Follow(req.Floating)})
 	case opMeasure:
 		return s.answerMeasure(c)
+	case opKills:
+		return send(c, reply{Kills: s.k.kills.report()})
 	case opRedirects:
 		return send(c, reply{Redirects: s.k.network.works()})
 	case opSetNetwork:

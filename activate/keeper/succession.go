@@ -432,13 +432,14 @@ func (k *keeper) adopt(b bequest) error {
 	}
 	relative := &kin{mark: k.home.mark, id: b.Spec.ID, main: st.PID}
 	in.family = relative
-	g, err := k.groups.Find(b.Spec.ID, b.Spec.Limits)
+	g, err := k.groups.Find(b.Spec.ID, b.Spec.limits())
 	if err != nil {
 		failed, g = errors.Join(failed, err), new(confine.Group)
 	}
 	if in.group = g; g.HoldsFamily() {
 		in.family = group{g}
 	}
+	in.kills.counted = g.Kills()
 	failed = errors.Join(failed, k.hook(in))
 	if b.Spec.IDBase != 0 {
 		_, _ = k.ranges.Take(b.Spec.User.UID, b.Spec.IDBase) // no other service has it

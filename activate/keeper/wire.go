@@ -76,6 +76,7 @@ const (
 	opCallers     = "callers"
 	opMemory      = "memory"
 	opMeasure     = "measure"
+	opKills       = "kills"
 	opArm         = "arm"
 	opSetNetwork  = "set_network"
 	opRedirects   = "redirects"
@@ -167,6 +168,9 @@ type Spec struct {
 	Sockets map[string]string `json:"sockets,omitempty"`
 	// Limits apply to all processes of the start together.
 	Limits confine.Limits `json:"limits,omitzero"`
+	// Reserved bytes of memory, and those of a Database, are the last that a shortage takes.
+	Reserved int64 `json:"reserved,omitempty"`
+	Database bool  `json:"database,omitempty"`
 	// Tmp is the directory that it sees as /tmp; "": that of the machine.
 	Tmp string `json:"tmp,omitempty"`
 	// Root is the image that the program runs in; nil: it sees the machine's files. The program and Dir are paths in it.
@@ -254,6 +258,8 @@ type Status struct {
 	Until time.Duration `json:"until_ns,omitempty"`
 	// Dropped counts output lines that are not in the log, for the rate limit or for a slow or full disk.
 	Dropped uint64 `json:"dropped,omitempty"`
+	// Killed says that it has lost a process for lack of memory: see Client.Kills.
+	Killed bool `json:"killed,omitempty"`
 	// Exit is set as soon as the main process has ended, which may be before State is Exited.
 	Exit *Exit `json:"exit,omitempty"`
 }
@@ -270,16 +276,18 @@ type Exit struct {
 	Stopped bool `json:"stopped,omitempty"`
 	// Left says that the main process ended unasked and left other processes running.
 	Left bool `json:"left,omitempty"`
-	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
-	OutOfMemory bool  `json:"out_of_memory,omitempty"`
-	Memory      int64 `json:"memory,omitempty"`
+	// OutOfMemory says that it has ended for lack of memory. Memory is its limit in bytes, if that was the cause.
+	// Otherwise the machine was short, and Largest describes the largest consumer, if that is known.
+	OutOfMemory bool   `json:"out_of_memory,omitempty"`
+	Memory      int64  `json:"memory,omitempty"`
+	Largest     string `json:"largest,omitempty"`
 }
 
 func (e Exit) String() string {
 	if e.Unleased {
 		return fmt.Sprintf("ended for lack of a lease after %s", activate.ShortDuration(e.After))
 	}
-	return activate.Exit{Code: e.Code, Signal: int(e.Signal), After: e.After, OutOfMemory: e.OutOfMemory, Memory: e.Memory}.String()
+	return activate.Exit{Code: e.Code, Signal: int(e.Signal), After: e.After, OutOfMemory: e.OutOfMemory, Memory: e.Memory, Largest: e.Largest}.String()
 }
 
 type request struct {
@@ -340,6 +348,7 @@ type reply struct {
 	Traffic     []address.PortTraffic `json:"traffic,omitempty"`
 	Redirects   bool                  `json:"redirects,omitempty"`
 	Environment *Environment          `json:"environment,omitempty"`
+	Kills       []Kill                `json:"kills,omitempty"`
 	// Floating answers set_floating.
 	Floating map[netip.Addr]floating.Status `json:"floating,omitempty"`
 	// LeasedUntil answers extend.
@@ -427,7 +436,7 @@ func parseRequest(body []byte) (request, error) {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
 	switch r.Op {
-	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opRedirects, opSetProxy, opProxy, opSetFloating:
+	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opKills, opRedirects, opSetProxy, opProxy, opSetFloating:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)

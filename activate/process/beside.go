@@ -161,6 +161,7 @@ func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("run %q: %w", cmd.Args[0], err)
 	}
+	confine.SetScore(cmd.Process.Pid, max(confine.Score(), 0)) // the agent's may be lower
 	stop := context.AfterFunc(ctx, func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGHUP)
 		time.AfterFunc(time.Second, func() { _ = cmd.Process.Kill() })

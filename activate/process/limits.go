@@ -12,13 +12,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
+const needsUnit = 1000
+
 // limits returns the resource limits of a service: the needs in its model. Tasks are always limited, because a machine
 // that has run out of process ids cannot be repaired.
 func limits(in activate.Instance) confine.Limits {
 	s := in.Spec
-	const unit = 1000 // of Needs
-	return confine.Limits{Memory: cmp.Or(s.Launch.Container.MemoryLimit, s.Needs[state.AttrMemory]/unit),
-		CPU: cmp.Or(s.Launch.Container.CoresLimit, s.Needs[state.AttrCores]), File: s.Needs[state.AttrDisk] / unit,
+	return confine.Limits{Memory: cmp.Or(s.Launch.Container.MemoryLimit, s.Needs[state.AttrMemory]/needsUnit),
+		CPU: cmp.Or(s.Launch.Container.CoresLimit, s.Needs[state.AttrCores]), File: s.Needs[state.AttrDisk] / needsUnit,
 		Tasks: cmp.Or(int64(s.Launch.Tasks), types.Tasks), NoCore: len(in.Secrets) > 0}
 }
 

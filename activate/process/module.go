@@ -129,6 +129,7 @@ func sortedPorts(s activate.Spec) []string {
 
 // spec returns the keeper's spec for the instance.
 func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
+	_, isDatabase := DatabaseOf(in)
 	in, root, err := place(in)
 	if err != nil {
 		return keeper.Spec{}, err
@@ -169,6 +170,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
 		System: in.System, Service: in.Service, Instance: in.ID, OwnNetwork: isContainer(in), Closed: in.Spec.Closed, ServicesOnly: in.Spec.ServicesOnly, Floating: in.Spec.Floating, NotifyAccess: access,
+		Reserved: in.Spec.Needs[state.AttrMemory] / needsUnit, Database: isDatabase,
 		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: closures(in), Own: ports, Names: namesOf(in, id),
 	})
 }
@@ -202,7 +204,7 @@ func running(inst string, attempt int, s keeper.Status) activate.Running {
 }
 
 func exit(e keeper.Exit) activate.Exit {
-	return activate.Exit{Code: e.Code, Signal: int(e.Signal), At: e.At, After: e.After, Unleased: e.Unleased, OutOfMemory: e.OutOfMemory, Memory: e.Memory, Stopped: e.Stopped}
+	return activate.Exit{Code: e.Code, Signal: int(e.Signal), At: e.At, After: e.After, Unleased: e.Unleased, OutOfMemory: e.OutOfMemory, Memory: e.Memory, Largest: e.Largest, Stopped: e.Stopped}
 }
 
 // Watch calls changed whenever something of this module starts, ends or is forgotten.

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
 type backgroundKey struct{}
@@ -11,6 +13,19 @@ type backgroundKey struct{}
 // InBackground returns a context whose programs yield the processor and the disk to services.
 func InBackground(ctx context.Context) context.Context {
 	return context.WithValue(ctx, backgroundKey{}, true)
+}
+
+type choreKey struct{}
+
+// InChore returns a context whose programs run in the control groups of a chore.
+func InChore(ctx context.Context, c *confine.Chore) context.Context {
+	return context.WithValue(ctx, choreKey{}, c)
+}
+
+// ChoreOf returns the chore of InChore, or nil.
+func ChoreOf(ctx context.Context) *confine.Chore {
+	c, _ := ctx.Value(choreKey{}).(*confine.Chore)
+	return c
 }
 
 // Neither is the idle class, in which a busy machine would never finish the work.

@@ -25,6 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
@@ -209,7 +210,7 @@ func launch(ctx context.Context, cmd *exec.Cmd, v *View, enter func() error) (en
 	go func() {
 		ended <- ownthread.Run(func() error {
 			applyPriority(ctx)
-			err := startIn(cmd, v, enter)
+			err := ChoreOf(ctx).Start(cmd.SysProcAttr, func() error { return startIn(cmd, v, enter) })
 			if started <- err; err != nil {
 				return err
 			}
@@ -220,7 +221,7 @@ func launch(ctx context.Context, cmd *exec.Cmd, v *View, enter func() error) (en
 		return ended, err
 	}
 	// If memory runs out, the kernel should kill this program before a service. A core dump could expose the state.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
+	confine.SetScore(cmd.Process.Pid, confine.ChoreScore)
 	_ = unix.Prlimit(cmd.Process.Pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil)
 	return ended, nil
 }

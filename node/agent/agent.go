@@ -32,6 +32,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/chores"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -69,6 +70,7 @@ type Config struct {
 	Secrets Secrets
 	Replica Replica
 	Keeper  *keeper.Client
+	Chores  *chores.Set
 	States  *data.Store // of services
 	Peers   *peer.Client
 	Routes  Routes // optional

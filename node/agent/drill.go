@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/programs"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -62,7 +63,7 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 	}
 	d.tell(drill.Message{Stage: drill.Preparing, What: "a scratch instance"})
 	err := activate.Untried(errors.New("the node was busy with a verification"))
-	a.withScratch(ctx, func() { err = d.run(ctx, from) })
+	a.withScratch(ctx, func() { err = d.runAsChore(ctx, health.DrillWork, from) })
 	d.report.Verdict, d.report.Reason = judgeDrill(err)
 	if d.report.NoRoom = disk.IsFull(err); o.AsStream && err == nil {
 		d.report.Reason = comparedAsStream + "; the service was not started"
@@ -117,6 +118,20 @@ func (d *drillRun) tell(m drill.Message) {
 		d.report.Restore = time.Since(d.began)
 	}
 	d.send(m)
+}
+
+// runAsChore drops the faults of a drill that has lacked memory: any of them may follow from that.
+func (d *drillRun) runAsChore(ctx context.Context, work health.Work, from drill.Sources) (err error) {
+	subject := d.input.Subject().Spec
+	lack := d.cfg.Chores.Run(ctx, health.Consumer{Work: work, System: subject.System, Service: subject.Service}, func(ctx context.Context) bool {
+		err = d.run(ctx, from)
+		return err == nil && len(d.report.Faults) == 0
+	})
+	if lack != nil {
+		d.report.Faults = nil
+		return activate.Untried(lack)
+	}
+	return err
 }
 
 func (d *drillRun) run(ctx context.Context, from drill.Sources) error {

@@ -46,7 +46,7 @@ const (
 
 func init() {
 	runner.Work(drillWork, drillInside)
-	runner.Work(keeperWork, func(args []string) error { return keeper.Main(args[0]) })
+	runner.Work(keeperWork, func(args []string) error { return keeper.ScratchMain(args[0]) })
 }
 
 // drillInput is the standard input of the sandbox.

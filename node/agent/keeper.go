@@ -27,6 +27,9 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		life := a.host.keeper.Boot()
 		err := a.host.keeper.Watch(ctx, "", func(st keeper.Status) bool {
 			changed()
+			if st.Killed {
+				a.collectKills(ctx)
+			}
 			if st.Woken && st.State == keeper.Running {
 				a.wakeLater(keeper.HeadStart - st.Age)
 			} else {

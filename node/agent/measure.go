@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
@@ -23,6 +26,12 @@ func (a *Agent) Measure(ctx context.Context) usage.Counters {
 	}
 	proxy, _ := a.cfg.Keeper.Proxy(ctx) // without an answer it counts among the rest of the machine
 	c.Own = []int{a.cfg.Keeper.PID(), proxy.PID}
+	running, killed := a.cfg.Chores.Measure()
+	for _, u := range running {
+		c.Starts = append(c.Starts, usage.Start{ID: u.ID, CPU: u.CPUTime, Memory: u.Memory, Work: u.Work, System: u.System, Service: u.Service})
+	}
+	c.Kills = append(a.collectKills(ctx), killed...)
+	slices.SortFunc(c.Kills, func(a, b health.Kill) int { return cmp.Compare(a.Age, b.Age) })
 	for _, t := range traffic {
 		c.Traffic[t.Port] = api.Traffic(t.Traffic)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -165,7 +166,14 @@ func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Ins
 		return activate.Untried(err)
 	}
 	t.Omit = omit
-	return i.cfg.States.TestRestore(ctx, s, t, snap)
+	lack := i.cfg.Chores.Run(ctx, health.Consumer{Work: health.VerificationWork, System: r.System, Service: r.Service}, func(ctx context.Context) bool {
+		err = i.cfg.States.TestRestore(ctx, s, t, snap)
+		return err == nil
+	})
+	if lack != nil {
+		return activate.Untried(lack)
+	}
+	return err
 }
 
 // scratchTarget returns a target like r in the scratch directory. It has a module of its own, whose records lie there too.

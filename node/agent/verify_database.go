@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
@@ -51,7 +52,7 @@ func (i *instances) drillFromStore(ctx context.Context, s *state.State, db image
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	d := &drillRun{instances: i, send: func(drill.Message) {}, input: drillInput{Order: o, Allowed: i.cfg.Allowed, Dir: i.cfg.Dir}}
-	if err := d.run(ctx, func(string) snapshotstore.Source { return ownStore{i.cfg.Objects} }); err != nil {
+	if err := d.runAsChore(ctx, health.VerificationWork, func(string) snapshotstore.Source { return ownStore{i.cfg.Objects} }); err != nil {
 		return err
 	}
 	if d.report.Unread != "" {

@@ -27,8 +27,10 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/chores"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -56,6 +58,7 @@ type Config struct {
 	Store   *snapshotstore.Store
 	Fetch   func(ctx context.Context, tree string) error                 // brings a tree into Store, from whichever node has it
 	Hold    func(ctx context.Context, node string, trees []string) error // has another node keep trees
+	Chores  *chores.Set
 	Peers   *peer.Client
 	Emit    func(api.Event)
 	Log     *slog.Logger
@@ -301,7 +304,7 @@ func (b *Builder) runInSandbox(ctx context.Context, req api.BuildRequest, log fu
 	if err := b.fill(ctx, box, req); err != nil {
 		return "", err
 	}
-	if err := box.run(ctx, req, log); err != nil {
+	if err := b.runAsChore(ctx, box, req, log); err != nil {
 		return "", err
 	}
 	if err := box.relocate(); err != nil {
@@ -315,6 +318,19 @@ func (b *Builder) runInSandbox(ctx context.Context, req api.BuildRequest, log fu
 		return "", &failure{why: "it wrote no file to ${out}"}
 	}
 	return info.Root.String(), nil
+}
+
+func (b *Builder) runAsChore(ctx context.Context, box *sandbox, req api.BuildRequest, log func(string)) (err error) {
+	lack := b.cfg.Chores.Run(ctx, health.Consumer{Work: health.BuildWork, System: system(req), Service: req.Service}, func(ctx context.Context) bool {
+		err = box.run(ctx, req, log)
+		return err == nil
+	})
+	var failed *failure
+	if lack != nil && errors.As(err, &failed) {
+		failed.why += ": " + lack.Error()
+		failed.hint = "A build gets the memory that the node's services leave. Add swap or memory, or build elsewhere and deploy the result."
+	}
+	return err
 }
 
 var errTimeout = errors.New("the build took longer than its timeout")

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
@@ -96,7 +97,7 @@ func childrenOf(pid int) []int {
 func (s initSpec) enter() error {
 	unix.Umask(0o022)
 	// If memory or processors are short, the build should suffer, not a service.
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("800"), 0)
+	_ = os.WriteFile("/proc/self/oom_score_adj", fmt.Append(nil, confine.ChoreScore), 0)
 	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 10)
 	if s.Namespaces {
 		if err := s.mount(); err != nil {

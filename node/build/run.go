@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -127,9 +128,15 @@ func (t *tail) add(line string) {
 
 // launch runs a sandbox's init from start to end. When it returns, no process of the sandbox is left: the kernel ends a
 // process namespace as a whole, and waits for it.
-func (b *sandbox) launch(ctx context.Context, spec initSpec, line func(string)) (initStatus, error) {
-	runtime.LockOSThread() // the init dies with its parent, which is this thread for the kernel
-	defer runtime.UnlockOSThread()
+func (b *sandbox) launch(ctx context.Context, spec initSpec, line func(string)) (st initStatus, err error) {
+	err = ownthread.Run(func() (err error) { // the init dies with its parent, which is this thread for the kernel
+		st, err = b.runInit(ctx, spec, line)
+		return err
+	})
+	return st, err
+}
+
+func (b *sandbox) runInit(ctx context.Context, spec initSpec, line func(string)) (initStatus, error) {
 	cmd, err := b.initCommand(ctx)
 	if err != nil {
 		return initStatus{}, err
@@ -145,7 +152,7 @@ func (b *sandbox) launch(ctx context.Context, spec initSpec, line func(string)) 
 		}
 		return pipes.life.Close() // it ends what it started, then itself
 	}
-	if err := cmd.Start(); err != nil {
+	if err := runner.ChoreOf(ctx).Start(cmd.SysProcAttr, cmd.Start); err != nil {
 		return initStatus{}, fmt.Errorf("start a sandbox: %w", err)
 	}
 	pipes.started()

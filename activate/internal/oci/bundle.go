@@ -136,8 +136,7 @@ func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	if err != nil {
 		return err
 	}
-	own, _ := readNumber("/proc/self/oom_score_adj")
-	spec.Process.OOMScoreAdj = new(max(own, 0)) // the agent's may be lower, so that it outlives services
+	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's may be lower, so that it outlives services
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ type Config struct {
 	Argv, Env  []string
 	Dir        string
 	Umask      uint32
+	Score      int // the least oom_score_adj
 	UIDs, GIDs Mapping
 	Groups     []uint32
 	// UserNamespace and NetNamespace are paths. Without the second, the container has the node's network.

@@ -35,9 +35,17 @@ func Around(controller string) (groups Groups) {
 		dir, err = cgroup.Locate("self", "")
 	}
 	for ; err == nil && unix.Access(dir+"/cgroup.procs", unix.F_OK) == nil; dir = filepath.Dir(dir) {
-		groups = append(groups, dir)
+		if !isKeepersRoot(dir) {
+			groups = append(groups, dir)
+		}
 	}
 	return groups
+}
+
+// isKeepersRoot reports whether a group's limit is the ceiling of the services, which the proxy must not take for the machine.
+func isKeepersRoot(dir string) bool {
+	is, _ := filepath.Match("isonomia.????????????????", filepath.Base(dir))
+	return is
 }
 
 // Memory returns the lowest limit in bytes.

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
@@ -78,7 +79,7 @@ func enter(args []string) error {
 	if err := setUpNetwork(spec.Hosts); err != nil {
 		return fmt.Errorf("make the network of a sandbox: %w", err)
 	}
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("500"), 0) // the kernel should kill these before a service
+	_ = os.WriteFile("/proc/self/oom_score_adj", fmt.Append(nil, confine.ChoreScore), 0) // the kernel should kill these before a service
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
 		return fmt.Errorf("give up the right to mount: %w", err)
 	}

@@ -1,0 +1,127 @@
+package confine
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
+)
+
+// Kills counts what a lack of memory has done to a group.
+type Kills struct {
+	Processes int64 // that the kernel has killed
+	AtLimit   int64 // how often the group's own limit has called for a kill
+}
+
+// KillsOfMachine returns how many processes the kernel has killed for lack of memory, in all groups.
+func KillsOfMachine() int64 {
+	stat, _ := os.ReadFile("/proc/vmstat")
+	return sum(stat, "oom_kill")
+}
+
+func (m memoryGroup) kills() Kills {
+	if m.dir == "" {
+		return Kills{}
+	}
+	var buf [256]byte
+	events := procfile.Read(buf[:], m.file("memory.events", "memory.oom_control"))
+	return Kills{Processes: sum(events, "oom_kill"), AtLimit: sum(events, "oom")}
+}
+
+// Kills returns the counts. It is for one goroutine at a time.
+func (g *Group) Kills() Kills {
+	kills := g.memory().kills()
+	if g.shortages != nil {
+		kills.AtLimit = g.shortages.count() - g.shortagesAbove.count()
+	}
+	return kills
+}
+
+// OutOfMemory reports whether the kernel killed a process of the group for lack of memory.
+func (g *Group) OutOfMemory() bool { return g.memory().kills().Processes > 0 }
+
+// alarm is how version 1 tells that a group, or one above it, has run out of memory. A nil alarm is never raised.
+type alarm struct {
+	events *os.File
+	raised int64
+}
+
+func newAlarm(dir string) (*alarm, error) {
+	control, err := openPlain(filepath.Join(dir, "memory.oom_control"))
+	if err != nil {
+		return nil, err
+	}
+	defer control.Close()
+	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
+		return nil, os.NewSyscallError("eventfd", err)
+	}
+	if err := set(filepath.Join(dir, "cgroup.event_control"), fmt.Sprintf("%d %d", fd, control.Fd())); err != nil {
+		unix.Close(fd)
+		return nil, err
+	}
+	return &alarm{events: os.NewFile(uintptr(fd), "alarm")}, nil
+}
+
+// count returns how often it was raised. It does not wait.
+func (a *alarm) count() int64 {
+	if a == nil {
+		return 0
+	}
+	var news [8]byte
+	if raw, err := a.events.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _, _ = unix.Read(int(fd), news[:]) })
+	}
+	a.raised += int64(binary.NativeEndian.Uint64(news[:]))
+	return a.raised
+}
+
+func (a *alarm) close() {
+	if a != nil {
+		a.events.Close()
+	}
+}
+
+// countShortages makes up for version 1, which does not say whose limit has caused a kill.
+func (g *Group) countShortages() {
+	if dir := g.old["memory"]; dir != "" && g.limits.Memory > 0 {
+		g.shortages, _ = newAlarm(dir) // without it, kills are put down to the machine
+		g.shortagesAbove, _ = newAlarm(filepath.Dir(dir))
+	}
+}
+
+// killSoon is how long after the alarm the kernel may take to kill a process.
+const killSoon = time.Second
+
+// OnOutOfMemory calls f when the kernel has first killed a process of a group that has a limit, so that f can kill the
+// rest. Version 2 does that by itself. The notification ends with Close.
+func (g *Group) OnOutOfMemory(f func()) (err error) {
+	dir := g.old["memory"]
+	if dir == "" || g.limits.Memory == 0 {
+		return nil
+	}
+	if g.alarm, err = newAlarm(dir); err != nil {
+		return err
+	}
+	go func() {
+		count := make([]byte, 8)
+		for {
+			if _, err := g.alarm.events.Read(count); err != nil {
+				return
+			}
+			// Groups above this one raise the alarm here, too. Then it concerns this one only if a process of it is killed.
+			for give := time.Now().Add(killSoon); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
+				if g.OutOfMemory() {
+					f()
+					return
+				}
+			}
+		}
+	}()
+	return nil
+}

@@ -1,0 +1,137 @@
+// Package shortage decides how a node's memory is shared, and who suffers when it runs out. It does no I/O.
+// docs/reference/MEMORY.md has the rules. All amounts are bytes.
+package shortage
+
+import "time"
+
+const (
+	minReserve = 64 << 20
+	maxReserve = 256 << 20
+	// maxYielding bounds what comes off the ceiling for memory that may yield to pressure, as the cache of ZFS does.
+	maxYielding = 512 << 20
+)
+
+// Use is memory that the kernel cannot drop, as it can cached files.
+type Use struct{ Resident, Swapped int64 }
+
+// Total is what would be resident without swap.
+func (u Use) Total() int64 { return u.Resident + u.Swapped }
+
+// Machine is the memory of a node at one moment.
+type Machine struct {
+	Size, Swap            int64
+	All, Services, Chores Use
+	Kernel                int64 // the part of All that no process has
+	// Unswappable is how much the services may come to use that the ceiling could not push into swap.
+	Unswappable int64
+	Ceiling     int64 // the one in force
+	// Inherited is what the services had when this keeper took them over. It still fits after they have restarted.
+	Inherited int64
+}
+
+// Reserve is left above the ceiling, for the cached program of agent, keeper and proxy, and for their next allocations.
+func (m Machine) Reserve() int64 { return min(max(m.Size/16, minReserve), maxReserve, m.Size/8) }
+
+// Outside is what neither services nor chores use: the kernel, the agent and foreign programs.
+func (m Machine) Outside() Use {
+	return Use{max(m.All.Resident-m.Services.Resident-m.Chores.Resident, 0), max(m.All.Swapped-m.Services.Swapped-m.Chores.Swapped, 0)}
+}
+
+// NextCeiling returns the most that services and chores may have together. It never falls to what services use,
+// and their growth never lifts it.
+func (m Machine) NextCeiling() int64 {
+	outside := m.Outside().Resident
+	yielding := min(m.Kernel, outside)
+	if m.Swap > 0 {
+		yielding = outside
+	}
+	wanted := m.Size - m.Reserve() - (outside - yielding) - min(yielding, m.Size/3, maxYielding)
+	if m.Swap > 0 {
+		wanted = max(wanted, min(m.Unswappable+m.Reserve(), m.Size))
+	}
+	inUse := m.Services.Resident + m.Reserve()/2
+	return max(wanted, min(m.Ceiling, inUse), m.Inherited+m.Reserve())
+}
+
+// ChoreLimit is what the services leave below the ceiling. With swap, their idle memory may give way to some more.
+func (m Machine) ChoreLimit() int64 {
+	least := m.Reserve() / 2
+	if m.canSwap() {
+		least = m.Size / 4
+	}
+	return max(m.Ceiling-m.Services.Resident, least)
+}
+
+func (m Machine) freeSwap() int64 { return max(m.Swap-m.All.Swapped, 0) }
+func (m Machine) canSwap() bool   { return m.freeSwap() > m.Reserve() }
+
+// room is what is left for the services' cached files.
+func (m Machine) room() int64 {
+	return min(m.Ceiling-m.Services.Resident, m.Size-m.All.Resident-m.Reserve()/2)
+}
+
+// UntilKill is how much more the services can take before the kernel kills.
+func (m Machine) UntilKill() int64 { return max(m.room(), 0) + m.freeSwap() }
+
+// IsShort reports whether the services would leave too little for their programs, if they used all their memory at once.
+func (m Machine) IsShort() bool { return m.room()-m.Services.Swapped < m.Reserve()*3/4 }
+
+// ChoresAreShort reports whether chores have filled their limit, and cannot go on in swap.
+func (m Machine) ChoresAreShort() bool {
+	return !m.canSwap() && m.Chores.Resident > 0 && m.ChoreLimit()-m.Chores.Resident < m.Reserve()
+}
+
+// OwnProtection returns what the kernel must not take from agent and keeper, given what they have. They share one program.
+func (m Machine) OwnProtection(agent, keeper Use) (ofAgent, ofKeeper int64) {
+	return min(agent.Total()+m.Reserve(), m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
+}
+
+// Stall is for how long processes have been waiting for memory. Calm times count against it.
+type Stall time.Duration
+
+// stallRule returns from which share of waiting a span counts, and when a stall is lasting. Swapping is often over by itself.
+func (m Machine) stallRule() (share float64, lasting Stall) {
+	if m.canSwap() {
+		return 0.5, Stall(30 * time.Second)
+	}
+	return 0.25, Stall(5 * time.Second)
+}
+
+// After adds a span, in which processes have waited for so long. No single span is lasting: the machine may have been paused.
+func (s Stall) After(m Machine, span, waited time.Duration) Stall {
+	share, lasting := m.stallRule()
+	if waited.Seconds() < share*span.Seconds() {
+		return max(s-Stall(span), 0)
+	}
+	return min(s+min(Stall(span), lasting/2), lasting)
+}
+
+// IsLasting reports whether somebody has to end.
+func (s Stall) IsLasting(m Machine) bool {
+	_, lasting := m.stallRule()
+	return s >= lasting
+}
+
+// Baseline is what was in use shortly before the machine became short.
+type Baseline struct{ services, outside int64 }
+
+const baselineLag = 10 * time.Second
+
+// After returns the baseline when a span has passed.
+func (b Baseline) After(m Machine, span time.Duration) Baseline {
+	now := Baseline{m.Services.Total(), m.Outside().Total()}
+	if b == (Baseline{}) {
+		return now
+	}
+	if m.IsShort() {
+		return b
+	}
+	weight := min(span.Seconds()/baselineLag.Seconds(), 1)
+	follow := func(from, to int64) int64 { return from + int64(weight*float64(to-from)) }
+	return Baseline{follow(b.services, now.services), follow(b.outside, now.outside)}
+}
+
+// BlamesOutside reports whether the machine is short because other programs have grown more than the services.
+func (b Baseline) BlamesOutside(m Machine) bool {
+	return m.IsShort() && m.Outside().Total()-b.outside > max(m.Services.Total()-b.services, m.Reserve()/4)
+}

@@ -1,0 +1,220 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
+)
+
+// Kill is the end of one or more processes of a start for lack of memory.
+type Kill struct {
+	Age       time.Duration `json:"age_ns"`
+	Victim    Consumer      `json:"victim"`
+	Processes int64         `json:"processes,omitempty"` // 0: the keeper has ended all of them for a lasting stall
+	Limit     int64         `json:"limit,omitempty"`     // the victim's own, if that was the cause; 0: the machine was short
+	Largest   Consumer      `json:"largest,omitzero"`    // who was furthest beyond its reservation then
+	New       bool          `json:"new,omitempty"`       // no caller of Kills has got it before
+
+	at time.Time
+}
+
+// Consumer is a start, or without an ID all programs that are no services.
+type Consumer struct {
+	ID      string `json:"id,omitempty"`
+	System  string `json:"system,omitempty"`
+	Service string `json:"service,omitempty"`
+	Memory  int64  `json:"memory,omitempty"` // bytes
+}
+
+// String is "" for the zero Consumer.
+func (c Consumer) String() string {
+	switch {
+	case c == Consumer{}:
+		return ""
+	case c.ID == "":
+		return fmt.Sprintf("programs that are no services, with %d MiB", c.Memory>>20)
+	}
+	return fmt.Sprintf("%s, with %d MiB", c.name(), c.Memory>>20)
+}
+
+func (c Consumer) name() string {
+	if c.Service == "" {
+		return c.ID
+	}
+	return c.System + "/" + c.Service
+}
+
+func (k Kill) String() string {
+	name := k.Victim.name()
+	killed := "a process of " + name + " was killed"
+	if k.Processes > 1 {
+		killed = fmt.Sprintf("%d processes of %s were killed", k.Processes, name)
+	}
+	switch {
+	case k.Processes == 0:
+		return fmt.Sprintf("%s was killed because the machine stalled for lack of memory; with %d MiB it was furthest beyond its reservation", name, k.Victim.Memory>>20)
+	case k.Limit > 0:
+		return fmt.Sprintf("%s because the service needs more memory than its limit of %d MiB", killed, k.Limit>>20)
+	case k.Largest == Consumer{}:
+		return killed + " because the machine was out of memory"
+	}
+	return fmt.Sprintf("%s because the machine was out of memory (largest consumer: %v)", killed, k.Largest)
+}
+
+// Kills returns the latest kills, the newest first. An older keeper returns ErrUnknownOp.
+func (c *Client) Kills(ctx context.Context) ([]Kill, error) {
+	r, err := c.call(ctx, request{Op: opKills})
+	return r.Kills, err
+}
+
+const maxKills = 32 // they have to fit a frame
+
+// killLog has the latest kills, the newest first.
+type killLog struct {
+	mu    sync.Mutex
+	kills []Kill
+}
+
+func (l *killLog) add(k Kill) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	k.New = true
+	l.kills = slices.Insert(l.kills[:min(len(l.kills), maxKills-1)], 0, k)
+}
+
+func (l *killLog) hasShortageWithin(span time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.kills, func(k Kill) bool { return k.Limit == 0 && time.Since(k.at) < span })
+}
+
+func (l *killLog) report() []Kill {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := slices.Clone(l.kills)
+	for i := range all {
+		all[i].Age = time.Since(all[i].at)
+		l.kills[i].New = false
+	}
+	return all
+}
+
+// killWatch is what a start knows of its kills.
+type killWatch struct {
+	mu      sync.Mutex // comes before the locks of keeper and instance
+	counted confine.Kills
+	last    *Kill
+	over    bool // the start's group and log are being closed
+}
+
+// noticeKills records what the kernel has killed since the last call, and returns the start's last kill, or nil.
+func (k *keeper) noticeKills(in *instance) *Kill {
+	w := &in.kills
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.over {
+		return w.last
+	}
+	now := in.group.Kills()
+	if now.Processes <= w.counted.Processes {
+		return w.last
+	}
+	limit := in.spec.Limits.Memory
+	kill := Kill{Victim: in.named(limit), Limit: limit}
+	if now.AtLimit <= w.counted.AtLimit {
+		kill = k.explainShortage(in)
+	}
+	kill.Processes = now.Processes - w.counted.Processes
+	w.counted = now
+	isRestOfFamily := w.last != nil && !in.spec.limits().KillsOne
+	if !isRestOfFamily {
+		k.recordKill(in, kill)
+	}
+	return w.last
+}
+
+func (w *killWatch) end() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.over = true
+}
+
+func (k *keeper) endForStall(in *instance) {
+	in.kills.mu.Lock()
+	defer in.kills.mu.Unlock()
+	if !in.kills.over {
+		culprit := in.named(in.consumer().Use)
+		k.recordKill(in, Kill{Victim: culprit, Largest: culprit})
+	}
+}
+
+// recordKill also ends the family, unless that lives on without the victim. Called with in.kills.mu held.
+func (k *keeper) recordKill(in *instance, kill Kill) {
+	if kill.endsFamily(in.spec) {
+		in.family.signal(syscall.SIGKILL)
+	}
+	kill.at = time.Now()
+	in.kills.last = &kill
+	in.out.say("%v", kill)
+	k.kills.add(kill)
+	in.mu.Lock()
+	in.killed = true
+	in.mu.Unlock()
+	k.changed(in.spec.ID)
+}
+
+func (k Kill) endsFamily(s Spec) bool { return k.Processes == 0 || !s.limits().KillsOne }
+
+// explainShortage reconstructs the moment before a kill. The machine was full then, so the victim had what is free now.
+func (k *keeper) explainShortage(victim *instance) Kill {
+	last := k.budget.survey()
+	if last.machine.Ceiling == 0 {
+		return Kill{Victim: victim.named(0)}
+	}
+	now := k.budget.Machine()
+	now.Ceiling = last.machine.Ceiling
+	left, peak := victim.group.Use()
+	had := min(left+now.UntilKill(), cmp.Or(peak, victim.spec.Limits.Memory, now.Ceiling))
+	now.Services.Resident += had - left
+	now.All.Resident += had - left
+	kill := Kill{Victim: victim.named(had)}
+	if last.baseline.BlamesOutside(last.machine) || last.baseline.BlamesOutside(now) {
+		kill.Largest.Memory = max(last.machine.Outside().Total(), now.Outside().Total())
+		return kill
+	}
+	before := victim.consumer()
+	before.Use = had
+	before.Database = before.Database || slices.ContainsFunc(last.services, func(s shortage.Service) bool { return s.ID == before.ID && s.Database })
+	largest := shortage.Largest(slices.Concat(consumers(k.live()), last.services, []shortage.Service{before})) // the culprit may be dead too
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if in := k.instances[largest.ID]; in != nil {
+		kill.Largest = in.named(largest.Use)
+	}
+	return kill
+}
+
+const (
+	failsSoon = 2 * time.Second  // a program that gives up because it has lost a process does so at once
+	diesSoon  = 30 * time.Second // a large process takes long to die on a machine that swaps
+)
+
+// explains reports whether the kill, so long before, is why a start's main process has ended.
+func (k Kill) explains(e Exit, s Spec, after time.Duration) bool {
+	switch {
+	case k.endsFamily(s):
+		return true
+	case e.Stopped || e.Code == 0:
+		return false
+	case e.Signal == syscall.SIGKILL || e.Code == 128+int(syscall.SIGKILL):
+		return after < diesSoon
+	}
+	return after < failsSoon
+}
