@@ -85,7 +85,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callUsage, n.ownUsage),
 		rpc.Serve(callDisk, n.ownDisk),
 		rpc.Serve(callUsageHistory, n.ownUsageHistory),
-		rpc.Serve(callUsageReport, n.meter.Report),
+		rpc.Serve(callUsageReport, n.ownUsageReport),
 		rpc.Serve(callListener, n.ownListener),
 		rpc.Serve(callProxy, n.ownProxy),
 		rpc.Serve(callTakenPorts, n.ownTakenPorts),

@@ -146,8 +146,13 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 		q.Systems = append(q.Systems, system)
 	}
 	q.Systems = slices.DeleteFunc(append(q.Systems, only), func(system string) bool { return system == "" || !shown(system) })
-	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.meter.Report).Split()
+	reports, missing := rpc.OnEach(r.Context(), callUsageReport, n.present, nodes, q, n.ownUsageReport).Split()
 	return usage.JoinReports(s, q, reports, missing), nil
+}
+
+func (n *Server) ownUsageReport(ctx context.Context, q usage.ReportQuery) (usage.Report, error) {
+	_, _ = n.ownUsage(ctx, struct{}{}) // measures, so that the report reaches up to now
+	return n.meter.Report(ctx, q)
 }
 
 // parseReportTime cuts the time to what nodes keep.

@@ -3,7 +3,6 @@ package usage
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -23,14 +22,18 @@ const (
 	maxRecord   = 6 << 10
 	maxSegment  = 64 * maxRecord // an hour, and the parts of minutes that restarts add
 	maxSegments = int(Retention/time.Hour) + 2
-	maxPending  = 2 << 20         // bytes that wait for a full or hung disk
+	maxPending  = 2 << 20 // bytes that wait for a full or hung disk
+	maxReaders  = 2
 	segmentName = "2006-01-02T15" // the hour in which its samples end, in UTC
+
+	lastWritePatience = 2 * time.Second
 )
 
 // archive keeps the samples of minutes in a directory. Who adds one never waits for the disk.
 type archive struct {
-	dir   string
-	added chan struct{} // capacity 1
+	dir     string
+	added   chan struct{} // capacity 1
+	readers chan struct{} // holds one for each read in progress
 
 	mu      sync.Mutex // guards pending
 	pending []*pendingRecord
@@ -41,7 +44,9 @@ type pendingRecord struct {
 	bytes []byte
 }
 
-func newArchive(dir string) *archive { return &archive{dir: dir, added: make(chan struct{}, 1)} }
+func newArchive(dir string) *archive {
+	return &archive{dir: dir, added: make(chan struct{}, 1), readers: make(chan struct{}, maxReaders)}
+}
 
 func (a *archive) path(hour time.Time) string {
 	return filepath.Join(a.dir, hour.UTC().Format(segmentName))
@@ -77,6 +82,20 @@ func (a *archive) waiting() []*pendingRecord {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.pending)
+}
+
+// startWriting returns a function that waits for the last write, but not for a disk that hangs.
+func (a *archive) startWriting(log *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		a.run(ctx, log)
+	}()
+	return func() {
+		cancel()
+		wait.For(context.Background(), lastWritePatience, done)
+	}
 }
 
 // run writes what is added, and once more when ctx has ended.
@@ -159,8 +178,28 @@ func (a *archive) hours() (hours []time.Time, err error) {
 	return hours, err
 }
 
-// read visits the samples that end in a time, and some around it. It holds one segment in memory, and skips what it cannot read.
+// read visits the samples that end in a time, and some around it. It ends with ctx even if the disk hangs, so after an
+// error visit may still be called.
 func (a *archive) read(ctx context.Context, since, until time.Time, choose selection, visit func(sample)) error {
+	done := make(chan struct{})
+	select {
+	case a.readers <- struct{}{}:
+		go func() {
+			defer close(done)
+			a.scan(ctx, since, until, choose, visit)
+			<-a.readers
+		}()
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// scan holds one segment in memory, and skips what it cannot read.
+func (a *archive) scan(ctx context.Context, since, until time.Time, choose selection, visit func(sample)) {
 	pending := a.waiting()
 	isPending := map[int64]bool{} // they may be written meanwhile
 	for _, r := range pending {
@@ -168,8 +207,8 @@ func (a *archive) read(ctx context.Context, since, until time.Time, choose selec
 	}
 	hours, _ := a.hours()
 	for _, hour := range hours {
-		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("read the samples: %w", err)
+		if ctx.Err() != nil {
+			return
 		}
 		if hour.After(until) || hour.Add(time.Hour).Before(since) {
 			continue
@@ -185,7 +224,6 @@ func (a *archive) read(ctx context.Context, since, until time.Time, choose selec
 			visit(s)
 		}
 	}
-	return nil
 }
 
 func (a *archive) segment(hour time.Time) []byte {

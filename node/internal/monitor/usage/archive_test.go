@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -108,6 +109,23 @@ func TestSamplesWaitForTheDisk(t *testing.T) {
 	}
 	if waiting := a.waiting(); len(waiting) > 360 || !waiting[len(waiting)-1].end.Equal(quietMinute(399).end) {
 		t.Errorf("%d wait, or not the newest", len(waiting))
+	}
+}
+
+func TestAReportEndsThoughTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	m := New(Config{Dir: t.TempDir()})
+	if err := syscall.Mkfifo(m.archive.path(midnight), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	silent, _ := os.OpenFile(m.archive.path(midnight), os.O_RDWR, 0)
+	defer silent.Close()
+	for range maxReaders + 1 {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		if _, err := m.Report(ctx, NewReportQuery(midnight, midnight.Add(time.Hour), 1)); err == nil {
+			t.Error("it passes for complete")
+		}
+		cancel()
 	}
 }
 

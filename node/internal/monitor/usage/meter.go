@@ -63,10 +63,7 @@ func New(cfg Config) *Meter {
 
 // Run measures until ctx ends.
 func (m *Meter) Run(ctx context.Context) error {
-	writing, stopWriting := context.WithCancel(context.WithoutCancel(ctx))
-	var writer sync.WaitGroup
-	writer.Go(func() { m.archive.run(writing, m.cfg.Log) })
-	defer writer.Wait()
+	stopWriting := m.archive.startWriting(m.cfg.Log)
 	defer stopWriting()
 	for due := time.Now(); ctx.Err() == nil; {
 		var requests accesslog.Stats

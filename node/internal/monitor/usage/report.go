@@ -146,9 +146,6 @@ func (u *summary) addMinute(s sample) {
 		p.memory.raise(f[peak], at)
 		u.peaks[who] = p
 	}
-	if len(s.rows) == 0 {
-		return
-	}
 	begin := at.Truncate(u.query.Step).Unix()
 	if u.periods[begin] == nil {
 		u.periods[begin] = &period{sample: newSample(), stalls: unknown}
@@ -221,7 +218,9 @@ func judge(rates figures, killed float64) (_ severity, scarce measure) {
 
 func (u *summary) report() (out Report) {
 	for _, begin := range slices.Sorted(maps.Keys(u.periods)) {
-		out.Periods = append(out.Periods, u.periods[begin].describe(time.Unix(begin, 0).UTC(), u.query.Of.subject()))
+		if p := u.periods[begin]; len(p.rows) > 0 {
+			out.Periods = append(out.Periods, p.describe(time.Unix(begin, 0).UTC(), u.query.Of.subject()))
+		}
 	}
 	least := u.whole.leastFirst()
 	for _, who := range least[:max(0, len(least)-maxConsumers)] {
