@@ -65,6 +65,9 @@ func (c *console) showAccessLog(ctx context.Context, query api.AccessLogQuery, f
 		if err != nil {
 			return err
 		}
+		if query.SlowerThan > 0 && len(log.Entries) > 0 && log.Entries[0].WaitSeconds == 0 {
+			return usagef("upgrade it, or ask another node", "the node's release is too old for --slower-than")
+		}
 		for _, node := range slices.Sorted(maps.Keys(log.Missing)) {
 			if told[node] == "" {
 				warn("the requests of " + node + " are missing: " + log.Missing[node])

@@ -38,7 +38,7 @@ func newTopCommand(c *console) *cobra.Command {
 		Use:   "top [services|nodes]",
 		Short: "Show what nodes and services use",
 		Long: "Show the processor, memory and disk of each node, and the processor, memory, traffic and restarts of each service\n" +
-			"instance. CPU is in cores. A dash stands for what is not measured. STALLS are the shares of the last minute in which\n" +
+			"instance. CPU is in cores. A dash stands for what is not measured. Stalls are the shares of the last minute in which\n" +
 			"a node's work waited. Below follow what else runs, Isonomia included, and the response times of published services.\n\n" +
 			"With --since, show a time within the last week: each node's course with its largest consumer, and the peaks of all\n" +
 			"consumers. A shorter time has finer steps, down to a minute, and so has top nodes.\n\n" +
@@ -92,16 +92,22 @@ func (v topView) render(u api.Usage, p painter, height int) string {
 	return nodes + stack(height-strings.Count(nodes, "\n"), services, v.renderOthers(u.Others, p), renderSites("LAST MINUTE", u.Sites, p))
 }
 
-// stack puts empty lines between tables, and shortens the longest until all fit into a height.
+// shortestTable is the lines for the heading, two rows, and the count of the others.
+const shortestTable = 4
+
+// stack puts empty lines between tables, and shortens the longest until all fit into a height. Failing that, it drops the last.
 func stack(height int, tables ...string) string {
 	tables = slices.DeleteFunc(tables, func(text string) bool { return text == "" })
 	all := strings.Join(tables, "\n")
-	for most := height; most > 1 && strings.Count(all, "\n") > height; most-- {
+	for most := height; most >= shortestTable && strings.Count(all, "\n") > height; most-- {
 		var short []string
 		for _, text := range tables {
 			short = append(short, firstLines(text, most))
 		}
 		all = strings.Join(short, "\n")
+	}
+	if len(tables) > 1 && strings.Count(all, "\n") > height {
+		return stack(height, tables[:len(tables)-1]...)
 	}
 	return firstLines(all, height)
 }
@@ -117,18 +123,18 @@ func firstLines(text string, n int) string {
 
 func renderNodeUsage(nodes []api.NodeUsage, p painter) string {
 	var t table
-	t.head(p, "NODE", "CPU", "RESERVED", "MEMORY", "RESERVED", "DISK", "STALLS")
+	t.head(p, "NODE", "CPU", "RESERVED", "MEMORY", "RESERVED", "DISK")
 	var notes strings.Builder
 	for _, n := range nodes {
 		t.row(plain(n.Node), usedOf(n.Used.CPU, cmp.Or(n.Limit.CPU, n.Capacity.CPU), inCores, p), plain(inCores(n.Reserved.CPU)),
 			usedOf(n.Used.Memory, cmp.Or(n.Limit.Memory, n.Capacity.Memory), inBytes, p), plain(inBytes(n.Reserved.Memory)),
-			usedOf(n.Used.Disk, n.Capacity.Disk, inBytes, p), stallsCell(n.Stalls, p))
+			usedOf(n.Used.Disk, n.Capacity.Disk, inBytes, p))
 		if n.Missing != "" {
 			notes.WriteString(p.yellow(oneLine(n.Node+" is not measured: "+n.Missing)) + "\n")
 		}
 	}
 	t.alignRight(1, 5)
-	return t.render(0) + notes.String()
+	return t.render(0) + notes.String() + renderStalls(nodes, p)
 }
 
 func (v topView) renderServices(instances []api.InstanceUsage, p painter) string {

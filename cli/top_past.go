@@ -61,7 +61,7 @@ func (v pastView) minute(at time.Time) string {
 }
 
 func (v pastView) render() string {
-	title := fmt.Sprintf("%s to %s. CPU is the mean; MEMORY, STALLS and LARGEST are of the worst minute.\n",
+	title := fmt.Sprintf("%s to %s\nCPU is the mean; MEMORY, STALLS and LARGEST are of the worst minute.\n",
 		v.Since.Local().Format(dayAndMinute), v.Until.Local().Format(dayAndMinute+" MST"))
 	var tables []string
 	for _, n := range v.Nodes {

@@ -18,6 +18,24 @@ const (
 	slowSeconds  = 1
 )
 
+const noStalls = "none"
+
+// renderStalls has a line for each node with stalls. A column would not fit into a narrow terminal.
+func renderStalls(nodes []api.NodeUsage, p painter) string {
+	var t table
+	var calm string
+	for _, n := range nodes {
+		switch c := stallsCell(n.Stalls, p); c.text {
+		case "", unmeasured:
+		case noStalls:
+			calm = p.dim("no stalls") + "\n"
+		default:
+			t.row(plain("stalls on "+n.Node+":"), c)
+		}
+	}
+	return cmp.Or(t.render(0), calm)
+}
+
 // stallsCell is empty if the kernel counts none.
 func stallsCell(s api.Stalls, p painter) (c cell) {
 	if s == (api.Stalls{}) {
@@ -33,7 +51,7 @@ func stallsCell(s api.Stalls, p painter) (c cell) {
 			c.paint = p.yellow
 		}
 	}
-	nothing := "none"
+	nothing := noStalls
 	if s.CPU == nil { // every kernel counts steal, which says nothing of the rest
 		nothing = unmeasured
 	}

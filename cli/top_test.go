@@ -47,7 +47,7 @@ func TestTopShowsPressure(t *testing.T) {
 		Nodes: []api.NodeReport{{Node: "n2", Missing: "it is down"}, {Node: "n1", Periods: []api.UsagePeriod{
 			{At: night.Add(time.Hour), WorstAt: night.Add(67 * time.Minute), Stalls: stalls, Kills: 1, Largest: &build, Slowest: &site}}}}})
 	for command, want := range map[string][]string{
-		"top": {"n1 - / 0.25 - - - - memory 50%", "Isonomia n1", "shop/web 7 0 40.0 s over 30 s"},
+		"top": {"n1 - / 0.25 - - - - stalls on n1: memory 50%", "Isonomia n1", "shop/web 7 0 40.0 s over 30 s"},
 		"top --since 12h": {"n2 are missing: it is down", "02:00 - - - - - no samples 03:00",
 			"memory 50% build of shop/web at 03:07 1 killed for memory; shop/web took 40.0 s", "build of shop/web n1 - - - 900 B - - 1"},
 		"top --until 03:00 --json": {`"worst_at"`},

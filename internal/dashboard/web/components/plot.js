@@ -9,6 +9,13 @@ const TICK_SECONDS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 5
 const tick = (at) => (clock(at).startsWith("00:00") ? day(at) : clock(at).slice(0, 5));
 
 /**
+ * Returns the indexes of the values between two gaps, which no line shows.
+ * @param {(number | null)[]} values
+ */
+const isolated = (values) =>
+  [...values.keys()].filter((i) => values[i] !== null && (values[i - 1] ?? values[i + 1] ?? null) === null);
+
+/**
  * @typedef {object} Plot
  * @property {number} width
  * @property {number[]} times
@@ -58,11 +65,11 @@ export function plot(element, { width, times, lines, format, least, onCursor }) 
     ],
     series: [
       {},
-      ...lines.map(({ colour }) => ({
+      ...lines.map(({ colour, values }) => ({
         stroke: resolve(colour),
         fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`),
         width: 1.5,
-        points: { size: 3 },
+        points: { size: 3, filter: () => isolated(values) },
       })),
     ],
     hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },

@@ -16,7 +16,7 @@ const POLLED = new Map([
   ["/v1/usage", 5000],
   ["/v1/status", 5000],
   ["/v1/ingress/log", 5000],
-  ["/v1/usage/report", 30_000],
+  ["/v1/usage/report", 15_000],
   ["/v1/entrance", 60_000],
 ]);
 

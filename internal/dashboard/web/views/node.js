@@ -62,7 +62,6 @@ export function NodePage({ overview, node }) {
           ${gauge("Processor", meter(usage, "cpu"))}${gauge("Memory", meter(usage, "memory"))}${gauge("Disk", meter(usage, "disk"))}
         </div>
       `,
-      h(Charts, { of: { node }, measures: ["cpu", "memory", "stalls", "disk"] }),
       (instances.length > 0 || replicas.length === 0) &&
         section(
           "Instances",
@@ -71,6 +70,7 @@ export function NodePage({ overview, node }) {
             : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
         ),
       replicaSection({ replicas, namedBy: "Service" }),
+      h(Charts, { of: { node }, measures: ["cpu", "memory", "stalls", "disk"] }),
       status === "alive" && h(IfItFails, { node }),
       h(DiskSection, { node }),
       section("Machine", details(member)),
