@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
 // AvailableMemory returns how many bytes this process could get at most: what the machine has available, within the
@@ -16,7 +18,7 @@ func AvailableMemory() int64 {
 		available = kib << 10
 	}
 	for controller, file := range map[string]string{"": "memory.max", "memory": "memory.limit_in_bytes"} {
-		for dir, err := locate("self", controller); err == nil && dir != "/"; dir = filepath.Dir(dir) {
+		for dir, err := cgroup.Locate("self", controller); err == nil && dir != "/"; dir = filepath.Dir(dir) {
 			if limit, ok := numberAfter(filepath.Join(dir, file), ""); ok {
 				available = min(available, limit)
 			}

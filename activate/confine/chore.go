@@ -3,8 +3,10 @@ package confine
 import (
 	"crypto/rand"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // Chores lie beside the keeper's root, because the rules of the services' network apply to all that is below it.
@@ -128,6 +131,19 @@ func (c *Chore) SetWeight(weight int64) {
 func (c *Chore) Usage() (cpu time.Duration, memory int64) {
 	cpu, _ = (&Group{dir: c.dir}).CPUTime()
 	return cpu, c.memory.use().Resident
+}
+
+// DiskBytes returns what its processes have read and written.
+func (c *Chore) DiskBytes() (sum int64) {
+	_ = filepath.WalkDir(c.dir, func(dir string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			for _, pid := range (&Group{dir: dir}).PIDs() {
+				sum += procfile.DiskBytes("/proc/" + strconv.Itoa(pid))
+			}
+		}
+		return nil // a group may just have gone
+	})
+	return sum
 }
 
 // Peak returns the most memory that it has had, with cached files; 0: not known.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
 // Group is the control groups of one start.
@@ -158,7 +160,7 @@ func openPlain(path string) (*os.File, error) {
 // Has reports whether a process is in the group.
 func (g *Group) Has(pid int) bool {
 	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cgroup"))
-	return err == nil && filepath.Base(member(string(b), "")) == filepath.Base(g.dir)
+	return err == nil && filepath.Base(cgroup.Member(string(b), "")) == filepath.Base(g.dir)
 }
 
 const freezePatience = 2 * time.Second // for all processes to freeze
@@ -205,7 +207,7 @@ func (g *Group) Close() {
 // not be its process's first: the memory of the whole process would be charged to the group.
 func Join(pid int) error {
 	for _, c := range controllers {
-		dir, err := locate(strconv.Itoa(pid), c)
+		dir, err := cgroup.Locate(strconv.Itoa(pid), c)
 		if err != nil || unix.Access(dir, unix.W_OK) != nil {
 			continue
 		}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
 // Limits are what the processes of one start may take together. 0: no limit.
@@ -197,7 +199,7 @@ func Held() []string {
 	own, _ := Of("self")
 	has := withinReach(own)
 	for _, r := range []struct{ controller, name string }{{"cpu", "cores"}, {"memory", "memory"}, {"pids", "tasks"}} {
-		old, err := locate("self", r.controller)
+		old, err := cgroup.Locate("self", r.controller)
 		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.controller) {
 			names = append(names, r.name)
 		}

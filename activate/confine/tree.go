@@ -18,7 +18,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -27,6 +26,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
 const prefix = "isonomia."
@@ -48,57 +49,7 @@ type Tree struct {
 }
 
 // Of returns the cgroup v2 directory of a process, given its pid or "self".
-func Of(pid string) (string, error) { return locate(pid, "") }
-
-// locate is Of for a controller's hierarchy of version 1, or with "" for version 2.
-func locate(pid, controller string) (string, error) {
-	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
-	if err != nil {
-		return "", err
-	}
-	own, err := os.ReadFile(filepath.Join("/proc", pid, "cgroup"))
-	if err != nil {
-		return "", err
-	}
-	dir := directory(string(mounts), string(own), controller)
-	if dir == "" {
-		return "", fmt.Errorf("no control groups are mounted%s", map[bool]string{false: " with " + controller, true: " in version 2"}[controller == ""])
-	}
-	return dir, nil
-}
-
-// directory finds it from the contents of /proc/self/mountinfo and /proc/PID/cgroup; "" if there is none.
-func directory(mounts, own, controller string) string {
-	path := member(own, controller)
-	if path == "" || strings.Contains(path, "..") {
-		return ""
-	}
-	for line := range strings.Lines(mounts) {
-		left, right, ok := strings.Cut(line, " - ")
-		f, how := strings.Fields(left), strings.Fields(right)
-		if !ok || len(f) < 5 || len(how) < 3 {
-			continue
-		}
-		if controller == "" && how[0] != "cgroup2" || controller != "" && (how[0] != "cgroup" || !slices.Contains(strings.Split(how[2], ","), controller)) {
-			continue
-		}
-		if rel, err := filepath.Rel(f[3], path); err == nil && filepath.IsLocal(rel) {
-			return filepath.Join(f[4], rel)
-		}
-	}
-	return ""
-}
-
-// member returns the path in a /proc/PID/cgroup: its lines are NUMBER:CONTROLLERS:PATH, and that of version 2 has number 0.
-func member(cgroup, controller string) string {
-	for line := range strings.Lines(cgroup) {
-		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(f) == 3 && (controller == "" && f[0] == "0" && f[1] == "" || controller != "" && slices.Contains(strings.Split(f[1], ","), controller)) {
-			return f[2]
-		}
-	}
-	return ""
-}
+func Of(pid string) (string, error) { return cgroup.Locate(pid, "") }
 
 // Open creates the directories of the keeper with that mark, and moves this process into its cgroup v2. try tests whether a
 // process can be forked into a group. An error says why version 2 cannot be used; the Tree still applies limits of version 1.
@@ -252,7 +203,7 @@ func passedDown(dir string) (all []string) {
 func formerRoots(mark string) map[string]string {
 	roots := map[string]string{}
 	for _, c := range controllers {
-		if dir, err := locate("self", c); err == nil && unix.Access(dir, unix.W_OK) == nil {
+		if dir, err := cgroup.Locate("self", c); err == nil && unix.Access(dir, unix.W_OK) == nil {
 			roots[c] = filepath.Join(dir, prefix+mark)
 		}
 	}

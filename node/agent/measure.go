@@ -28,7 +28,7 @@ func (a *Agent) Measure(ctx context.Context) usage.Counters {
 	c.Own = []int{a.cfg.Keeper.PID(), proxy.PID}
 	running, killed := a.cfg.Chores.Measure()
 	for _, u := range running {
-		c.Starts = append(c.Starts, usage.Start{ID: u.ID, CPU: u.CPUTime, Memory: u.Memory, Work: u.Work, System: u.System, Service: u.Service})
+		c.Starts = append(c.Starts, usage.Start{ID: u.ID, CPU: u.CPUTime, Memory: u.Memory, IO: u.IO, Work: u.Work, System: u.System, Service: u.Service})
 	}
 	c.Kills = append(a.collectKills(ctx), killed...)
 	slices.SortFunc(c.Kills, func(a, b health.Kill) int { return cmp.Compare(a.Age, b.Age) })

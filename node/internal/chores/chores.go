@@ -118,6 +118,7 @@ type Usage struct {
 	health.Consumer
 	ID      string
 	CPUTime time.Duration
+	IO      int64 // bytes
 }
 
 // Measure returns the running chores, and those that were killed within health.PressureSpan.
@@ -128,7 +129,7 @@ func (s *Set) Measure() (running []Usage, kills []health.Kill) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.running {
-		u := Usage{Consumer: c.Consumer, ID: c.id}
+		u := Usage{Consumer: c.Consumer, ID: c.id, IO: c.groups.DiskBytes()}
 		u.CPUTime, u.Memory = c.groups.Usage()
 		running = append(running, u)
 	}
