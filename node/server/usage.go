@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	reportPatience = 10 * time.Second // a node may read a whole week
+	reportPatience = 20 * time.Second // a node may read a whole week
 	defaultPeriods = 60
 )
 

@@ -10,6 +10,7 @@ import { Store, useStore } from "./store.js";
 const MAX_CACHED = 40;
 const RETRY_MS = 2000;
 const MAX_PAUSE_MS = 400;
+const LONG_REPORT_MS = 300_000; // a day or a week is costly to sum up, and its steps are at least as long
 
 /** Measurements change without an announcement, so they are polled, at these intervals in milliseconds. */
 const POLLED = new Map([
@@ -42,7 +43,7 @@ class Query {
 
   /** @param {AbortSignal} signal */
   async #refresh(signal) {
-    const interval = POLLED.get(this.route);
+    const interval = this.params.last && this.params.last !== "1h" ? LONG_REPORT_MS : POLLED.get(this.route);
     while (!signal.aborted) {
       const [seen, began] = [revision.value, performance.now()];
       const result = await settle(get(this.route, this.params));
