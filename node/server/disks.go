@@ -54,7 +54,7 @@ func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) 
 		return bytes
 	}
 	d := api.NodeDisk{Dir: n.cfg.Dir, Size: space.Size, Free: space.Free, Reserve: space.Free - space.Budget(),
-		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft"), Temporary: used("stage", "build", "run")}
+		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples"), Temporary: used("stage", "build", "run")}
 	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // the pattern is valid
 	for _, dir := range states {
 		if of := (api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)}); of.Bytes > 0 {
