@@ -16,7 +16,8 @@ import (
 
 // sockets asks the kernel about TCP sockets of this network namespace (sock_diag(7)).
 type sockets struct {
-	files atomic.Bool // sock_diag is missing: /proc/net has what is needed, and costs more
+	files    atomic.Bool // sock_diag is missing: /proc/net has what is needed, and costs more
+	withInfo bool        // below also asks when each connection has last sent
 
 	mu  sync.Mutex // held over a question and its answer
 	fd  int        // 0: not open
@@ -46,6 +47,9 @@ type socket struct {
 	queue  int    // of a listener: connections that wait to be accepted
 	inode  uint32 // 0: no process has it
 	uid    uint32 // of the process that made it; 0 also if that is not known
+
+	hasSent bool          // see sockets.withInfo
+	silence time.Duration // since then
 }
 
 const (
@@ -137,6 +141,9 @@ func (s *sockets) below(families []uint8, ports []uint16, states uint32, each fu
 	for _, family := range families {
 		q := append(question(netip.AddrPort{}, states), onePort(ports)...)
 		q[unix.NLMSG_HDRLEN] = family
+		if s.withInfo {
+			q[unix.NLMSG_HDRLEN+2] = 1 << (diagInfo - 1)
+		}
 		binary.NativeEndian.PutUint32(q, uint32(len(q)))
 		binary.NativeEndian.PutUint16(q[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
 		if err := s.ask(q, each); err != nil {
@@ -216,7 +223,9 @@ func (s *sockets) ask(question []byte, each func(socket)) error {
 			case m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4:
 				return syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data)))
 			case len(m.Data) >= diagAnswer:
-				each(parseSocket(m.Data))
+				c := parseSocket(m.Data)
+				c.readInfo(m.Data[diagAnswer:])
+				each(c)
 				if m.Header.Flags&unix.NLM_F_MULTI == 0 {
 					return nil
 				}

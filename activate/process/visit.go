@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	addresses "github.com/isonomia-mesh/isonomia/activate/address"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -69,4 +72,17 @@ func asVisitor(req *http.Request, v state.Visit) {
 	req.Header.Set("X-Forwarded-Proto", scheme)
 	req.Header.Set("X-Forwarded-For", "127.0.0.1")
 	req.Header.Set("X-Real-Ip", "127.0.0.1")
+}
+
+// AnsweredWithin reports whether an open connection to one of the ports has lately got data. If container is the main process
+// of a container and not 0, the ports are those inside.
+func AnsweredWithin(span time.Duration, container int, ports []int) (answered bool) {
+	ask := func() (err error) {
+		answered, err = addresses.AnsweredWithin(span, ports)
+		return err
+	}
+	if container == 0 {
+		return ask() == nil && answered
+	}
+	return gateway.InProcess(container, ask) == nil && answered
 }

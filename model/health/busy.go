@@ -39,7 +39,7 @@ type Clients struct {
 	// Own has the requests that its node got, and All those of the whole service; both by ProbeAges.
 	Own, All   []Tally
 	Incomplete bool
-	// Sent says that connections to its ports have ended with an answer since the probe before. It counts where no ingress knows more.
+	// Sent says that clients of its ports have got answers. It counts where no ingress knows more.
 	Sent bool
 	// Shared says that a sibling on its node passes its probes, and so may be the one that serves.
 	Shared bool
@@ -51,7 +51,7 @@ func JudgeTimeout(r state.Instance, c Clients) Load {
 	all := c.All[0].Plus(c.All[1])
 	own.Unanswered = all.Unanswered // a waiting request belongs to no node
 	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hung() >= minFailures+own.prompt()/waitingPerLateAnswer
-	completes := c.Own[0].worked() > 0 || own.Slow > 0
+	completes := c.Own[0].worked() > 0 || own.Slow+own.Polls > 0
 	wasSlow, _ := c.All[2].slow()
 	inheritsCrowd := r.Trial && wasSlow && c.All[2].delayed() >= minFailures
 	switch {

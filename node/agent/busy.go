@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/startup"
 )
 
 const (
@@ -37,7 +39,7 @@ func (i *instances) loadOf(ctx context.Context, r state.Instance, series *timeou
 	}
 	clients := i.clientsOf(ctx, r, took)
 	sent := i.sentBy(ctx, r)
-	clients.Sent = !series.unexcused.IsZero() && sent > series.sent
+	clients.Sent = !series.unexcused.IsZero() && sent > series.sent || i.answersPools(ctx, r, took)
 	series.sent = max(series.sent, sent)
 	if series.unexcused.IsZero() {
 		series.unexcused = time.Now()
@@ -74,6 +76,23 @@ func (i *instances) clientsOf(ctx context.Context, r state.Instance, took time.D
 		return o.Node == r.Node && o.Index != r.Index && passes
 	})
 	return c
+}
+
+// answersPools reports whether clients that keep their connections have got an answer during a probe.
+func (i *instances) answersPools(ctx context.Context, r state.Instance, took time.Duration) bool {
+	span := took + 5*time.Second // a busy server may answer all of them at once, as Redis does
+	if !r.Spec.Launch.Container.Enabled {
+		return process.AnsweredWithin(span, 0, slices.Collect(maps.Values(r.Spec.Ports)))
+	}
+	pid, _, err := i.mainProcess(ctx, r)
+	if err != nil {
+		return false
+	}
+	var inside []int
+	for _, port := range startup.Listeners(pid).Open {
+		inside = append(inside, port.Number)
+	}
+	return process.AnsweredWithin(span, pid, inside)
 }
 
 // sentBy returns the bytes of all ended connections to an instance's addresses. Probes go around those.
