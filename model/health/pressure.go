@@ -52,6 +52,8 @@ type Consumer struct {
 type Kill struct {
 	Age    time.Duration `json:"age"`
 	Victim Consumer      `json:"victim"` // as it was just before
+	// Processes is how many have died at once; 0 = not known.
+	Processes int64 `json:"processes,omitempty"`
 	// Limit is the victim's own limit, if it had reached that; 0 = the machine was short.
 	Limit int64 `json:"limit,omitempty"`
 	// Largest was furthest beyond its reservation when the machine was short. It may be the victim.

@@ -96,8 +96,10 @@ func (e *examination) relief(p Problem, t Tally) string {
 	switch {
 	case t.SlowUploads > 0 && unbuffered:
 		return "; slow uploads occupy it: set buffer_uploads in its ingress"
+	case e.hasGreedyNeighbour(p): // the problem of its node has the remedy
 	case t.Slow > 0 && unbounded:
-		return "; if they queue up in it, set max_requests in its ingress to twice its workers"
+		return "; if they queue up in it, set max_requests in its ingress to twice the requests that it can work on at once; " +
+			"if they are meant to wait, give their path an idle_timeout of 10m"
 	case t.Refused > 0 && t.worked() > 0 && !unbounded:
 		return "; give it more instances, or more workers and a higher max_requests"
 	}
@@ -113,6 +115,11 @@ func (t Tally) hanging() (bad, known bool) {
 }
 
 func (t Tally) slow() (bad, known bool) {
+	// In a queue nobody gets a prompt answer. Long polls end at any time.
+	if arePolls := t.Polls > 0 && t.prompt() > 0 && t.Unanswered <= t.Polls+t.Slow; arePolls {
+		t.Polls += t.Slow
+		t.Slow = 0
+	}
 	surelyDelayed := t.Slow + t.Refused + t.HungPages
 	return surelyDelayed > t.prompt() || t.delayed() > waitingPerPromptAnswer*t.prompt(), t.delayed()+t.worked() > 0
 }

@@ -46,6 +46,12 @@ const (
 	seeTop = "isonomia top --since 1h"
 )
 
+// remedies are for a service that is the largest consumer.
+var remedies = map[Resource]string{
+	Memory:    "if it leaks, limit its memory; if it needs that much, reserve it, so that others give way",
+	Processor: "limit its cores (cpus in a Compose file), or move it",
+}
+
 // of returns the share in which work has waited for a resource, and whether that is too much.
 func (s Stalls) of(r Resource) (share float64, starved bool) {
 	switch r {
@@ -113,10 +119,10 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 		p.Since = heard.At.Add(-span)
 		signs = append(signs, fmt.Sprintf("work waits for it %.0f%% of the time", 100*share))
 	}
-	isOfShortage := func(k Kill) bool { return k.Limit == 0 && k.Victim.Work == ServiceWork && k.Age <= killMatters }
-	if i := slices.IndexFunc(heard.Kills, isOfShortage); r == Memory && i >= 0 {
-		k := heard.Kills[i]
-		p.Since = cmp.Or(p.Since, heard.At.Add(-k.Age))
+	hasOtherCause := func(k Kill) bool { return k.Limit > 0 || k.Victim.Work != ServiceWork }
+	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= killMatters {
+		k := kills[0]
+		p.Since = cmp.Or(p.Since, heard.At.Add(-kills[len(kills)-1].Age))
 		signs = append(signs, "a process of "+k.Victim.label()+" was killed")
 		largest = cmp.Or(k.Largest, largest)
 	}
@@ -129,6 +135,9 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	}
 	if largest.amount(r) > 0 {
 		signs = append(signs, "the largest consumer is "+largest.label()+", with "+heard.describeUse(largest, r))
+	}
+	if largest.Work == ServiceWork && remedies[r] != "" && !isStolen {
+		signs = append(signs, remedies[r])
 	}
 	isHogged := isStolen || r == Processor && largest.Work == ServiceWork && largest.CPU >= heard.Cores/2
 	if r != Memory && (!isHogged || span < hoggedAfter) {
@@ -158,7 +167,7 @@ func (e *examination) checkMemoryLimits(n state.Node, heard HeardPressure) {
 			continue
 		}
 		e.add(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: seeTop,
-			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: %d of its processes were killed; raise the limit, or run fewer workers",
+			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: processes were killed %d times; raise the limit, or run fewer workers",
 				id.Service, n.Name, diskSize(all[0].Limit), len(all))})
 	}
 }
@@ -176,4 +185,15 @@ func (e *examination) largestBehind(p Problem) (text string) {
 		text = fmt.Sprintf("; the largest consumer on %s is %s, with %s", e.s.NodeName(id), c.label(), heard.describeUse(c, Processor))
 	}
 	return text
+}
+
+// hasGreedyNeighbour reports whether p's service lacks processor time that neither it nor what it needs has taken.
+func (e *examination) hasGreedyNeighbour(p Problem) bool {
+	involved := append(e.needs(p.System, p.Service), p.Service)
+	return slices.ContainsFunc(e.nodesBehind(p), func(id string) bool {
+		heard := e.seen.Pressures[id]
+		span, _ := heard.shortage(Processor)
+		c := heard.largest(Processor)
+		return span >= starvedAfter && c.Work == ServiceWork && (c.System != p.System || !slices.Contains(involved, c.Service))
+	})
 }
