@@ -21,7 +21,7 @@ func (a *Agent) collectKills(ctx context.Context) (recent []health.Kill) {
 			a.cfg.Emit(api.Event{Kind: chores.KillEvent, System: k.Victim.System, Service: k.Victim.Service, Message: k.String()})
 		}
 		if k.Age <= health.PressureSpan {
-			recent = append(recent, health.Kill{Age: k.Age, Victim: consumerOf(k.Victim), Limit: k.Limit, Largest: consumerOf(k.Largest)})
+			recent = append(recent, health.Kill{Age: k.Age, Victim: consumerOf(k.Victim), Processes: k.Processes, Limit: k.Limit, Largest: consumerOf(k.Largest)})
 		}
 	}
 	return recent

@@ -35,7 +35,7 @@ type ConsumerUsage struct {
 // Responses describe ended requests of the ingress, by the time until the response began or the client left.
 type Responses struct {
 	Requests    int64    `json:"requests"`
-	Failed      int64    `json:"failed"` // with a status from 500
+	Failed      int64    `json:"failed"` // with a status from 500, or their clients gave up
 	MeanSeconds float64  `json:"mean_seconds"`
 	P95Seconds  *float64 `json:"p95_seconds,omitempty"` // a round time that 95 % did not exceed; absent above 30 s
 }

@@ -185,3 +185,8 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	}
 	return all
 }
+
+// IsAbandoned reports whether the client has waited for the service in vain, and left.
+func (e *Entry) IsAbandoned() bool {
+	return e.Status == StatusClientLeft && e.Wait >= gaveUpAfter && !e.MayWait
+}

@@ -22,6 +22,7 @@ type SiteStats struct {
 	RequestBytes  uint64    `json:"request_bytes"`
 	ResponseBytes uint64    `json:"response_bytes"`
 	Retries       uint64    `json:"retries"`
+	Abandoned     uint64    `json:"abandoned,omitempty"` // see Entry.IsAbandoned
 	// Latency counts requests by the time until their response began. Each counts once, at the first of LatencyBounds that it does not
 	// exceed, or else in the last element.
 	Latency    [len(LatencyBounds) + 1]uint64 `json:"latency"`

@@ -177,6 +177,11 @@ func (l *ledger) sumUp(m machine, w waits) {
 			f[peak] = max(f.orZero(peak), f[memory])
 		}
 	}
+	for who, f := range l.last.rows {
+		if isVictim := who != wholeMachine && f.has(kills); isVictim && whole.has(memory) { // its peak lay between two measurements
+			whole[peak] = max(whole[peak], min(m.memory.Amount, whole[memory]+f[peak]-f.orZero(memory)))
+		}
+	}
 	l.machine = m
 	l.machineTotal.extend(&whole)
 }
@@ -186,7 +191,7 @@ func (l *ledger) addKills(all []health.Kill) {
 	for _, k := range all {
 		if k.Age < l.at.Sub(l.heard) {
 			f := l.last.of(subject{cmp.Or(k.Victim.Work, health.ForeignWork), Service{k.Victim.System, k.Victim.Service}})
-			f.add(kills, 1)
+			f.add(kills, float64(max(k.Processes, 1)))
 			f[peak] = max(f.orZero(peak), float64(max(k.Victim.Memory, k.Limit)))
 		}
 	}

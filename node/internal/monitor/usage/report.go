@@ -202,6 +202,9 @@ func (s severity) compare(o severity) int {
 func judge(rates figures, killed float64) (_ severity, scarce measure) {
 	var longest float64
 	scarce = cpu
+	if isIdle := rates[cpu] < 0.1; isIdle {
+		scarce = peak
+	}
 	// A lack of memory stalls disk and processor too, so it comes last and wins.
 	for _, r := range []struct{ stall, use measure }{{cpuStall, cpu}, {diskStall, diskIO}, {memoryStall, peak}} {
 		share := rates[r.stall]
@@ -210,7 +213,7 @@ func judge(rates figures, killed float64) (_ severity, scarce measure) {
 			scarce = r.use
 		}
 	}
-	if killed > 0 && scarce != peak {
+	if killed > 0 && rates.orZero(memoryStall) < notableStall {
 		scarce = kills
 	}
 	return severity{killed, longest, rates.orZero(cpu)}, scarce

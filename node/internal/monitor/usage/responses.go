@@ -48,7 +48,7 @@ func (l *siteLedger) add(stats accesslog.Stats, into rows) {
 }
 
 func siteTotals(s accesslog.SiteStats) (f figures) {
-	f[failed] = float64(s.Requests[len(s.Requests)-1])
+	f[failed] = float64(s.Requests[len(s.Requests)-1] + s.Abandoned)
 	f[waited] = s.LatencySum.Seconds()
 	for i, n := range s.Latency {
 		f[answered+measure(i)] = float64(n)

@@ -72,6 +72,9 @@ func (c *counters) count(e *accesslog.Entry, latency time.Duration) {
 	s.ResponseBytes += uint64(e.ResponseBytes)
 	s.Retries += uint64(e.Retries)
 	s.Latency[bucket]++
+	if e.IsAbandoned() {
+		s.Abandoned++
+	}
 	s.LatencySum += latency
 }
 
