@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -59,7 +58,8 @@ func (b *Budget) Machine() shortage.Machine {
 	limit := b.machine.Memory()
 	m := shortage.Machine{Size: int64(limit.Amount), Swap: sum(info, "SwapTotal:") << 10, Services: b.services.use(), Chores: b.chores.use()}
 	if limit.Group == "" { // MemAvailable would count a tenth of a small machine as used
-		free := sum(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - number("/proc/sys/vm/min_free_kbytes")
+		watermark := number("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts until so much is free
+		free := sum(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
 		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sum(info, "SwapFree:", "SwapCached:")<<10}
 		m.Kernel = max(m.All.Resident-sum(info, "Active(anon):", "Inactive(anon):", "Unevictable:")<<10, 0)
 	} else {
@@ -91,10 +91,10 @@ func (b *Budget) EndChores() {
 	}
 }
 
-// ChoreStall returns for how long chores have waited for memory.
-func (b *Budget) ChoreStall() time.Duration {
+// ChoreWaits returns the counters of all chores.
+func (b *Budget) ChoreWaits() shortage.Waits {
 	stall, _ := cgroup.Stall(b.tree.Root+choresSuffix, "memory", cgroup.Some)
-	return stall
+	return shortage.Waits{Stalled: stall, MajorFaults: b.chores.majorFaults()}
 }
 
 // Protect keeps the kernel from the memory of agent, keeper and proxy, and backs the sum of all calls of Group.Protect.
@@ -150,6 +150,20 @@ func (g *Group) Use() (now, peak int64) {
 	return m.use().Total(), number(m.file("memory.peak", "memory.max_usage_in_bytes")) + number(m.dir+"/memory.swap.peak")
 }
 
+// MemoryWaits returns the group's counters, and whether its own limit explains them.
+func (g *Group) MemoryWaits() (w shortage.Waits, atLimit bool) {
+	if g.HoldsFamily() {
+		w.Stalled, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)
+	}
+	w.MajorFaults = g.memory().majorFaults()
+	return w, g.isAtMemoryLimit()
+}
+
+// isAtMemoryLimit counts cached files too.
+func (g *Group) isAtMemoryLimit() bool {
+	return g.limits.Memory > 0 && number(g.memory().file("memory.current", "memory.usage_in_bytes")) >= g.limits.Memory/10*9
+}
+
 // Score returns the oom_score_adj of this process.
 func Score() int { return int(number("/proc/self/oom_score_adj")) }
 
@@ -193,6 +207,12 @@ func (m memoryGroup) use() shortage.Use {
 	kernel := cmp.Or(sum(stat, "kernel"), sum(stat, "slab", "pagetables", "kernel_stack")) - sum(stat, "slab_reclaimable") // the first since Linux 5.18
 	return shortage.Use{Resident: sum(stat, "active_anon", "inactive_anon", "unevictable", "sock") + kernel,
 		Swapped: max(number(m.dir+"/memory.swap.current")-sum(stat, "swapcached"), 0)}
+}
+
+func (m memoryGroup) majorFaults() int64 {
+	var buf [4096]byte
+	stat := procfile.Read(buf[:], m.dir+"/memory.stat")
+	return cmp.Or(sum(stat, "total_pgmajfault"), sum(stat, "pgmajfault"))
 }
 
 // mostSwap returns how much of the machine's swap a group with that limit may use.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
-	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // Waits tell a group that is held back by its own limits from one on a starved machine.
@@ -23,13 +22,6 @@ func (g *Group) Waits() (w Waits) {
 	if g.HoldsFamily() {
 		w.MemoryStall, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)
 	}
-	if w.MemoryStall > 0 && g.limits.Memory > 0 {
-		file := g.dir + "/memory.current"
-		if old := g.old["memory"]; old != "" {
-			file = old + "/memory.usage_in_bytes"
-		}
-		charged, _ := procfile.Number(file)
-		w.AtMemoryLimit = charged >= g.limits.Memory/10*9
-	}
+	w.AtMemoryLimit = w.MemoryStall > 0 && g.isAtMemoryLimit()
 	return w
 }

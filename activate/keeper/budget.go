@@ -70,8 +70,8 @@ type budgetLoop struct {
 	kills                     int64 // of the machine
 
 	stall, choreStall shortage.Stall
-	waits             map[string]time.Duration // by start, while the machine is short
-	choreWait         time.Duration
+	waits             map[string]shortage.Waits // by start, while the machine is short
+	choreWaits        shortage.Waits
 }
 
 // keepBudget notices kills, keeps ceiling, protections and scores up to date, and ends a lasting stall.
@@ -181,12 +181,12 @@ func (l *budgetLoop) rank() {
 func (l *budgetLoop) endStalledChores(span time.Duration) {
 	if !l.machine.ChoresAreShort() {
 		l.choreStall = 0
-		l.choreWait = 0
+		l.choreWaits = shortage.Waits{}
 		return
 	}
-	total := l.k.budget.ChoreStall()
-	l.choreStall = l.choreStall.After(l.machine, span, total-cmp.Or(l.choreWait, total))
-	l.choreWait = total
+	total := l.k.budget.ChoreWaits()
+	l.choreStall = l.choreStall.After(l.machine, span, total.Since(cmp.Or(l.choreWaits, total), l.machine))
+	l.choreWaits = total
 	if l.choreStall.IsLasting(l.machine) {
 		l.k.budget.EndChores()
 	}
@@ -202,7 +202,9 @@ func (l *budgetLoop) endStall(span time.Duration) {
 	}
 	l.stall = 0
 	live := l.k.live()
-	remedy := shortage.RemedyFor(l.machine, l.baseline, consumers(live))
+	all := consumers(live)
+	l.setLimits() // if the kernel has just killed the culprit, the next largest must not end in its place
+	remedy := shortage.RemedyFor(l.machine, l.baseline, all)
 	if remedy.Chores {
 		l.k.budget.EndChores()
 	}
@@ -220,12 +222,12 @@ func (l *budgetLoop) longestWait() (longest time.Duration) {
 	if !l.machine.IsShort() {
 		return 0
 	}
-	l.waits = map[string]time.Duration{}
+	l.waits = map[string]shortage.Waits{}
 	for _, in := range l.k.live() {
-		now := in.group.Waits()
-		l.waits[in.spec.ID] = now.MemoryStall
-		if last, known := before[in.spec.ID]; known && !now.AtMemoryLimit {
-			longest = max(longest, now.MemoryStall-last)
+		now, atLimit := in.group.MemoryWaits()
+		l.waits[in.spec.ID] = now
+		if last, known := before[in.spec.ID]; known && !atLimit {
+			longest = max(longest, now.Since(last, l.machine))
 		}
 	}
 	return longest

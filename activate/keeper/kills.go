@@ -186,7 +186,7 @@ func (k *keeper) explainShortage(victim *instance) Kill {
 	now.All.Resident += had - left
 	kill := Kill{Victim: victim.named(had)}
 	if last.baseline.BlamesOutside(last.machine) || last.baseline.BlamesOutside(now) {
-		kill.Largest.Memory = max(last.machine.Outside().Total(), now.Outside().Total())
+		kill.Largest.Memory = max(last.machine.OtherPrograms(), now.OtherPrograms())
 		return kill
 	}
 	before := victim.consumer()

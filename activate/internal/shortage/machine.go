@@ -37,6 +37,9 @@ func (m Machine) Outside() Use {
 	return Use{max(m.All.Resident-m.Services.Resident-m.Chores.Resident, 0), max(m.All.Swapped-m.Services.Swapped-m.Chores.Swapped, 0)}
 }
 
+// OtherPrograms is Outside without the kernel, whose lists of free pages make it vary by tens of megabytes.
+func (m Machine) OtherPrograms() int64 { return max(m.Outside().Total()-m.Kernel, 0) }
+
 // NextCeiling returns the most that services and chores may have together. It never falls to what services use,
 // and their growth never lifts it.
 func (m Machine) NextCeiling() int64 {
@@ -53,13 +56,14 @@ func (m Machine) NextCeiling() int64 {
 	return max(wanted, min(m.Ceiling, inUse), m.Inherited+m.Reserve())
 }
 
-// ChoreLimit is what the services leave below the ceiling. With swap, their idle memory may give way to some more.
+// ChoreLimit is what the services and their cached programs leave below the ceiling.
+// With swap, their idle memory may give way to some more.
 func (m Machine) ChoreLimit() int64 {
 	least := m.Reserve() / 2
 	if m.canSwap() {
 		least = m.Size / 4
 	}
-	return max(m.Ceiling-m.Services.Resident, least)
+	return max(m.Ceiling-m.Services.Resident-m.Reserve()/2, least)
 }
 
 func (m Machine) freeSwap() int64 { return max(m.Swap-m.All.Swapped, 0) }
@@ -83,7 +87,26 @@ func (m Machine) ChoresAreShort() bool {
 
 // OwnProtection returns what the kernel must not take from agent and keeper, given what they have. They share one program.
 func (m Machine) OwnProtection(agent, keeper Use) (ofAgent, ofKeeper int64) {
-	return min(agent.Total()+m.Reserve(), m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
+	return min(agent.Total()+m.Reserve()*3/4, m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
+}
+
+// Waits are the counters of a group of processes.
+type Waits struct {
+	Stalled     time.Duration
+	MajorFaults int64
+}
+
+// faultTime is what a page from a cheap disk takes.
+const faultTime = 10 * time.Millisecond
+
+// Since returns for how long they have waited for memory. The kernel counts only a part of the time in which programs read
+// their evicted pages again. So major faults count too, unless they may come from a fast swap.
+func (w Waits) Since(before Waits, m Machine) time.Duration {
+	stalled := w.Stalled - before.Stalled
+	if m.canSwap() {
+		return stalled
+	}
+	return max(stalled, time.Duration(w.MajorFaults-before.MajorFaults)*faultTime)
 }
 
 // Stall is for how long processes have been waiting for memory. Calm times count against it.
@@ -119,7 +142,7 @@ const baselineLag = 10 * time.Second
 
 // After returns the baseline when a span has passed.
 func (b Baseline) After(m Machine, span time.Duration) Baseline {
-	now := Baseline{m.Services.Total(), m.Outside().Total()}
+	now := Baseline{m.Services.Total(), m.OtherPrograms()}
 	if b == (Baseline{}) {
 		return now
 	}
@@ -133,5 +156,5 @@ func (b Baseline) After(m Machine, span time.Duration) Baseline {
 
 // BlamesOutside reports whether the machine is short because other programs have grown more than the services.
 func (b Baseline) BlamesOutside(m Machine) bool {
-	return m.IsShort() && m.Outside().Total()-b.outside > max(m.Services.Total()-b.services, m.Reserve()/4)
+	return m.IsShort() && m.OtherPrograms()-b.outside > max(m.Services.Total()-b.services, m.Reserve()/4)
 }

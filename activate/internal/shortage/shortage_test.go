@@ -59,7 +59,7 @@ func TestCeiling(t *testing.T) {
 }
 
 func TestChoresGetWhatIsLeft(t *testing.T) {
-	for want, m := range map[int64]Machine{300: small(500, 160), 32: small(800, 160), 256: small(800, 160).with(swap)} {
+	for want, m := range map[int64]Machine{268: small(500, 160), 32: small(800, 160), 256: small(800, 160).with(swap)} {
 		if got := m.ChoreLimit() / mb; got != want {
 			t.Errorf("%+v: %d MB, want %d", m, got, want)
 		}
@@ -105,6 +105,15 @@ func TestOnlyALastingStallCounts(t *testing.T) {
 	}
 	if Stall(0).After(full, time.Hour, time.Hour).IsLasting(full) {
 		t.Error("one pause of the machine is a lasting stall")
+	}
+}
+
+func TestMajorFaultsCountWithoutSwap(t *testing.T) {
+	now := Waits{Stalled: time.Millisecond, MajorFaults: 150}
+	for want, m := range map[time.Duration]Machine{time.Second: small(790, 160), time.Millisecond: small(790, 160).with(swap)} {
+		if got := now.Since(Waits{MajorFaults: 50}, m); got != want {
+			t.Errorf("%v, want %v", got, want)
+		}
 	}
 }
 
