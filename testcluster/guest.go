@@ -117,7 +117,7 @@ func (g *guest) run(ctx context.Context, argv ...string) Result {
 // agentCommand runs an agent as a unit of systemd, and lasts as long. Meanwhile its socket is where that of any node is.
 func (g *guest) agentCommand(agent, env []string) []string {
 	forward := []string{"-oStreamLocalBindUnlink=yes", "-L", filepath.Join(g.m.disk, "api.sock") + ":" + dataDir + "/api.sock"}
-	unit := []string{"systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=" + guestUnit, "-pDelegate=yes", "-pKillMode=process", "env"}
+	unit := []string{"systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=" + guestUnit, "-pDelegate=yes", "-pKillMode=process", "-pOOMScoreAdjust=-500", "env"}
 	return g.ssh(forward, slices.Concat(unit, env, agent)...)
 }
 
