@@ -137,6 +137,14 @@ func (a *address) close() {
 // take holds a connection until an instance can accept it, which may be at once. It blocks while too many connections are held.
 func (a *address) take(d *door, c stream) {
 	splice.Guard(c)
+	for a.crowdsOthersOut() {
+		select {
+		case <-time.After(heldLook):
+		case <-d.closed:
+			splice.Reset(c)
+			return
+		}
+	}
 	taken := 0
 	for _, slots := range []chan struct{}{a.t.slots, a.slots} {
 		select {
@@ -161,6 +169,17 @@ func (a *address) take(d *door, c stream) {
 	}
 	a.held = append(a.held, h)
 	a.look(firstLook)
+}
+
+// crowdsOthersOut keeps the last sixteenth of the table's slots for addresses that have few. A program that hangs never closes its connections.
+func (a *address) crowdsOthersOut() bool {
+	reserved := cap(a.t.slots) / 16
+	if free := cap(a.t.slots) - len(a.t.slots); free > reserved {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.slots)+a.relayed+a.carried > reserved/2
 }
 
 // look chooses the target for new connections and relays the held ones to it. If the choice may still change, it

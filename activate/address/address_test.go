@@ -837,6 +837,18 @@ func TestMoreThanCanBeHeld(t *testing.T) {
 	}
 }
 
+func TestOneAddressLeavesSlotsForOthers(t *testing.T) {
+	t.Parallel()
+	table := &Table{slots: make(chan struct{}, 64)}
+	hung, other := &address{t: table}, &address{t: table}
+	for ; hung.carried < cap(table.slots) && !hung.crowdsOthersOut(); hung.carried++ {
+		table.slots <- struct{}{}
+	}
+	if hung.carried != 60 || other.crowdsOthersOut() {
+		t.Errorf("one address has %d of 64 slots; another must wait: %v", hung.carried, other.crowdsOthersOut())
+	}
+}
+
 // A network namespace takes 64 programs. Later tables relay.
 func TestMoreKeepersThanPrograms(t *testing.T) {
 	if !ownNamespace(t) {
