@@ -8,12 +8,14 @@ import (
 )
 
 // optionsServer answers with its instance, the user, and the body as far as Content-Length says. /verify admits who has a ticket.
+// /drop gets no answer.
 const optionsServer = `#!/usr/bin/python3
 import http.server, os, sys
 me = os.urandom(4).hex()
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        if self.path == "/drop": return print("no answer", flush=True)
         self.send_response(401 if self.path == "/verify" and not self.headers["Ticket"] else 200)
         self.send_header("Remote-User", "ann")
         self.end_headers()
@@ -42,6 +44,8 @@ ingress "shop.test" {
   affinity        = "cookie"
   compress        = true
   buffer_requests = "1KiB"
+  buffer_uploads  = true
+  max_requests    = 1
   request_headers = { Tenant = "shop" }
   path "/static" { files = "assets" }
   path "/outside" { upstream = "http://%s" }
@@ -84,7 +88,14 @@ func TestIngressOptions_Long(t *testing.T) {
 	awaitSite(t, other, url+"/staff/help", "user=None", "-H", "Remote-User: own")
 	awaitSite(t, other, url+"/static/", "Content-Encoding: gzip", "-i", "-H", "Accept-Encoding: gzip")
 	keepsVisitors(t, url, 4, n, other)
-	says(t, cli(t, n, "ingress"), 0, "files of assets", "outside the system", "admitted by web")
+	says(t, cli(t, n, "ingress"), 0, "files of assets", "outside the system", "admitted by web", "buffers uploads; 1 at a time")
+	awaitSite(t, n, url+"/drop", "status 502")
+	Await(t, "one attempt at the dropped request", smokeTimeout, func() error {
+		if runs := strings.Count(cli(t, n, "logs", "web").Stdout, "no answer"); runs != 1 {
+			return fmt.Errorf("it ran %d times", runs)
+		}
+		return nil
+	})
 	says(t, cli(t, n, "exec", "web", "--", "/usr/bin/curl", "-s", "--noproxy", "*", url), 0, "tenant=shop")
 	const refused = 7 // as curl's exit code
 	says(t, other.Exec(t.Context(), "/usr/bin/curl", "--noproxy", "*", "http://127.0.0.1"), refused)

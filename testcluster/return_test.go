@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -13,8 +14,9 @@ import (
 
 // TestBackAfterReplacement_Long: an agent dies, and what ran on its node is placed elsewhere while its keeper goes on. When the
 // agent is back, what is obsolete there ends and nothing runs twice; what it wrote that no snapshot has is offered as one, and
-// older ones can still be used.
+// older ones can still be used. A POST that comes while the old instance is stopped reaches the new one.
 func TestBackAfterReplacement_Long(t *testing.T) {
+	needs(t, "/usr/bin/curl")
 	c := real(t, 3)
 	from := c.Node(0)
 	policy := "    every = \"1h\"\n    take_over = \"1s\"\n"
@@ -22,7 +24,7 @@ func TestBackAfterReplacement_Long(t *testing.T) {
 		{Name: "db", Exclusive: true, Pin: []string{"n2"}},
 		{Name: "web", DependsOn: []string{"db"}, Pin: []string{"n2"}},
 		{Name: "free", Pin: []string{"n2"}},
-	}}
+	}, Extra: "ingress \"db.test\" {\n  service = \"db\"\n  tls = \"off\"\n}\n"}
 	deployed(t, from.Deploy(m))
 	c.AwaitSettled(smokeTimeout, 1)
 	victim, other := c.Node(1), c.Node(2)
@@ -58,6 +60,16 @@ func TestBackAfterReplacement_Long(t *testing.T) {
 	lost := stateOf(t, w)
 
 	victim.KillAgent()
+	Await(t, "the lease to end", smokeTimeout, func() error {
+		world, err := victim.World()
+		if err == nil && len(world.Service("db")) > 0 {
+			err = errors.New("db runs")
+		}
+		return err
+	})
+	if got := askSite(t, from, "http://db.test", "-d", "photo"); !strings.Contains(got, "status 200") {
+		t.Errorf("an upload during the take-over: %s", got)
+	}
 	awaitElsewhere(t, from, "db", victim)
 	awaitElsewhere(t, from, "web", victim)
 	awaitElsewhere(t, from, "free", victim)

@@ -50,7 +50,7 @@ func shareClock(t *testing.T, c *Cluster) clock.Lead {
 // memoryLimit is that of all processes of a machine, with the files that they have cached.
 type memoryLimit struct{ dir, eventsFile string }
 
-func limitMemory(t *testing.T, n *Node, bytes int64) memoryLimit {
+func limitMemory(t testing.TB, n *Node, bytes int64) memoryLimit {
 	for _, h := range n.c.groups {
 		dir := filepath.Join(h.own, n.machine.host.group.name)
 		limit, swap, events := "memory.max", "memory.swap.max", "memory.events"

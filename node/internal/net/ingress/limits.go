@@ -20,7 +20,7 @@ const (
 	maxWindow      = 1 << 20
 )
 
-// How many bytes of the machine's memory allow one of each. A connection takes about 30 kB, and a request as much again.
+// How many bytes of the machine's memory allow one of each. A connection takes about 30 kB, and with a request 50 to 80 kB.
 // Requests that wait get less room than WebSockets and streams: many of them are a fault, and not ordinary use.
 const (
 	memoryPerConnection   = 128 << 10

@@ -275,3 +275,18 @@ func TestWhichBreakIsRepeated(t *testing.T) {
 		equal(t, name, w.answer().status, c.want)
 	}
 }
+
+func TestPostToAnExclusiveServiceTakesNoSilentLink(t *testing.T) {
+	t.Parallel()
+	f := start(t, says("ok"), func(l *limits) {
+		l.poolIdle = patience
+		l.poolAge = patience
+	})
+	f.web.Distance = 1
+	f.set("web", routing.Route{Upstreams: []routing.Upstream{f.web.Upstream}, Exclusive: true})
+	f.ask("GET /")
+	answered := time.Now()
+	await(t, "the connection is silent", func() bool { return time.Since(answered) > signOfLife })
+	equal(t, "POST", f.ask("POST /").body, "ok")
+	equal(t, "connections", f.web.accepted.Load(), 2)
+}
