@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -257,8 +259,8 @@ func TestWhichBreakIsRepeated(t *testing.T) {
 	} {
 		var seen atomic.Int32
 		taken := make(chan net.Conn)
-		f := start(t, func(w http.ResponseWriter, _ *http.Request) {
-			if seen.Add(1) == 2 {
+		f := start(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/break" && seen.Add(1) == 1 {
 				conn, _, _ := http.NewResponseController(w).Hijack()
 				taken <- conn
 			}
@@ -267,8 +269,13 @@ func TestWhichBreakIsRepeated(t *testing.T) {
 			l.poolIdle = patience
 			l.poolAge = patience
 		})
-		f.ask("GET /")
-		w := f.open(head("GET /"))
+		await(t, "a pooled connection", func() bool {
+			f.ask("GET /")
+			f.balancer.mu.Lock()
+			defer f.balancer.mu.Unlock()
+			return slices.ContainsFunc(slices.Collect(maps.Values(f.balancer.pools)), func(p *pool) bool { return len(p.open) > 0 })
+		})
+		w := f.open(head("GET /break"))
 		conn := <-taken
 		c.beforeClose(f, conn.(*net.TCPConn))
 		conn.Close()
