@@ -77,10 +77,10 @@ func (c crowdedNode) withstands(name, culprit string, fault func(crowdedNode)) {
 		Await(t, "the database", smokeTimeout, func() error {
 			return c.shop.cli("exec", "db", "--", "redis-cli", "SETRANGE", "data", fmt.Sprint(c.dataSize-1), "x").Failure()
 		})
-		began := time.Now()
+		before := events(c.shop.T, c.shop.node)
 		defer func() {
-			for _, e := range c.eventsSince(began) {
-				t.Log(e.At.Sub(began).Round(time.Second), e.Kind, e.Service, e.Message)
+			for _, e := range c.eventsSince(before) {
+				t.Log(e.At.Format(time.TimeOnly), e.Kind, e.Service, e.Message)
 				if e.Kind == "down" || e.Kind == "died" && e.Service != culprit {
 					t.Error("that is not the culprit")
 				}
@@ -91,16 +91,17 @@ func (c crowdedNode) withstands(name, culprit string, fault func(crowdedNode)) {
 	})
 }
 
-func (c crowdedNode) eventsSince(began time.Time) []api.Event {
-	return slices.DeleteFunc(events(c.shop.T, c.shop.node), func(e api.Event) bool { return e.At.Before(began) })
+// eventsSince compares no times, because a guest has its own clock.
+func (c crowdedNode) eventsSince(before []api.Event) []api.Event {
+	return slices.DeleteFunc(events(c.shop.T, c.shop.node), func(e api.Event) bool { return slices.Contains(before, e) })
 }
 
 // awaitKill returns the message of the next event that tells of a service's memory.
-func (c crowdedNode) awaitKill(began time.Time, kind, service string) (message string) {
+func (c crowdedNode) awaitKill(before []api.Event, kind, service string) (message string) {
 	pace := time.Tick(time.Second) // a guest has no time for more
 	Await(c.shop.T, "a kill in "+service, smokeTimeout, func() error {
 		<-pace
-		for _, e := range c.eventsSince(began) {
+		for _, e := range c.eventsSince(before) {
 			if e.Kind == kind && e.Service == service && strings.Contains(e.Message, "memory") {
 				message = e.Message
 				return nil
@@ -113,11 +114,11 @@ func (c crowdedNode) awaitKill(began time.Time, kind, service string) (message s
 
 func leak(script string) func(crowdedNode) {
 	return func(c crowdedNode) {
-		began := time.Now()
+		before := events(c.shop.T, c.shop.node)
 		Await(c.shop.T, "the worker", smokeTimeout, func() error {
 			return c.shop.cli("exec", "worker", "--", "sh", "-ec", `test -p /data/task; echo "$0" >/data/task`, "sleep 1; "+script).Failure()
 		})
-		if message := c.awaitKill(began, "died", "worker"); !strings.Contains(message, "largest consumer: shop/worker") {
+		if message := c.awaitKill(before, "died", "worker"); !strings.Contains(message, "largest consumer: shop/worker") {
 			c.shop.Errorf("the culprit is not named: %s", message)
 		}
 	}
@@ -132,11 +133,11 @@ func (c crowdedNode) largeRequest() {
 	get := func(path string) Result {
 		return c.shop.node.Exec(c.shop.Context(), "/bin/busybox", "wget", "-Y", "off", "-qO-", fmt.Sprintf("http://%s:7001/%s", c.node.Address(), path))
 	}
-	began := time.Now()
+	before := events(c.shop.T, c.shop.node)
 	start := get("start")
 	deployed(c.shop.T, start)
 	get("cgi-bin/export")
-	if message := c.awaitKill(began, "out-of-memory", "web"); !strings.Contains(message, "64 MiB") {
+	if message := c.awaitKill(before, "out-of-memory", "web"); !strings.Contains(message, "64 MiB") {
 		c.shop.Errorf("the limit is not named: %s", message)
 	}
 	says(c.shop.T, get("start"), 0, start.Stdout)
