@@ -32,3 +32,11 @@ func (g *Group) Memory() (int64, bool) {
 	shared, _ := procfile.Figure(stat, "shmem")
 	return own + shared, ok
 }
+
+// Swapped returns how many bytes of the group lie in swap.
+func (g *Group) Swapped() int64 {
+	if m := g.memory(); m.dir != "" {
+		return m.use().Swapped
+	}
+	return 0
+}

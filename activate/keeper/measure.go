@@ -17,9 +17,10 @@ import (
 // Measurement is what all processes of a start use.
 type Measurement struct {
 	ID      string        `json:"id"`
-	CPU     time.Duration `json:"cpu_ns"`           // since it began
-	Memory  int64         `json:"memory,omitempty"` // anonymous and shared, in bytes; 0: not known
-	IO      int64         `json:"io,omitempty"`     // bytes read from and written to disks
+	CPU     time.Duration `json:"cpu_ns"`            // since it began
+	Memory  int64         `json:"memory,omitempty"`  // anonymous and shared, in bytes; 0: not known
+	Swapped int64         `json:"swapped,omitempty"` // besides Memory
+	IO      int64         `json:"io,omitempty"`      // bytes read from and written to disks
 	Waits   confine.Waits `json:"waits,omitzero"`
 	System  string        `json:"system,omitempty"`
 	Service string        `json:"service,omitempty"`
@@ -83,11 +84,16 @@ func (s *server) answerMeasure(c *net.UnixConn) error {
 func (k *keeper) measure() []Measurement {
 	live := k.live()
 	all := make([]Measurement, 0, len(live))
+	swaps := k.budget.survey().machine.Services.Swapped > 0
 	families := sync.OnceValue(func() map[string][]proc { return familiesOf(k.meter.descendants(), live, k.home.mark) })
 	for _, in := range live {
 		if in.group.HoldsFamily() {
 			if cpu, ok := in.group.CPUTime(); ok {
-				all = append(all, in.measure(cpu, in.group.PIDs))
+				m := in.measure(cpu, in.group.PIDs)
+				if swaps {
+					m.Swapped = in.group.Swapped()
+				}
+				all = append(all, m)
 			}
 		} else if members := families()[in.spec.ID]; len(members) > 0 {
 			var cpu time.Duration

@@ -44,7 +44,7 @@ type Consumer struct {
 	System  string  `json:"system,omitempty"`
 	Service string  `json:"service,omitempty"`
 	CPU     float64 `json:"cpu,omitempty"`    // processors
-	Memory  int64   `json:"memory,omitempty"` // bytes
+	Memory  int64   `json:"memory,omitempty"` // bytes, with those in swap
 	Disk    float64 `json:"disk,omitempty"`   // bytes read and written in a second
 }
 

@@ -26,6 +26,7 @@ type Start struct {
 	ID, Instance string
 	CPU          time.Duration
 	Memory       int64 // 0: not known
+	Swapped      int64
 	IO           int64 // bytes read from and written to disks
 
 	// These say whose it is, if State has no such Instance.

@@ -15,6 +15,12 @@ type datedPressure struct {
 func pressureOf(l *ledger, h *history) *datedPressure {
 	p := health.Pressure{Cores: l.machine.cores.Amount, Memory: int64(l.machine.memory.Amount), Stalls: h.stalls(), Kills: l.kills}
 	minute := h.lastMinute()
+	swapped := map[subject]int64{} // most of a leak ends up there
+	for _, st := range l.starts {
+		if st.seen.Equal(l.heard) {
+			swapped[Service{st.System, st.Service}.subject()] += st.Swapped
+		}
+	}
 	for _, who := range minute.sorted() {
 		rates := minute.rates(who)
 		if !isConsumer(who, &rates) {
@@ -25,7 +31,7 @@ func pressureOf(l *ledger, h *history) *datedPressure {
 			latest = rates
 		}
 		p.Consumers = append(p.Consumers, health.Consumer{Work: who.work, System: who.System, Service: who.Name,
-			CPU: rates.orZero(cpu), Memory: int64(latest.orZero(memory)), Disk: rates.orZero(diskIO)})
+			CPU: rates.orZero(cpu), Memory: int64(latest.orZero(memory)) + swapped[who], Disk: rates.orZero(diskIO)})
 	}
 	return &datedPressure{p, l.heard}
 }
