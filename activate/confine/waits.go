@@ -11,6 +11,7 @@ import (
 type Waits struct {
 	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // by its own quota
 	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // of some of its tasks
+	CPUStall      time.Duration `json:"cpu_stall_ns,omitempty"`    // likewise
 	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // its own, with cached files
 }
 
@@ -21,6 +22,7 @@ func (g *Group) Waits() (w Waits) {
 	}
 	if g.HoldsFamily() {
 		w.MemoryStall, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)
+		w.CPUStall, _ = cgroup.Stall(g.dir, "cpu", cgroup.Some)
 	}
 	w.AtMemoryLimit = w.MemoryStall > 0 && g.isAtMemoryLimit()
 	return w

@@ -22,7 +22,7 @@ func (a *Agent) Measure(ctx context.Context) usage.Counters {
 		_, attempt, _ := strings.Cut(m.ID, ":") // MODULE:INSTANCE#ATTEMPT
 		instance, _, _ := strings.Cut(attempt, "#")
 		c.Starts[i] = usage.Start{ID: m.ID, Instance: instance, CPU: m.CPU, Memory: m.Memory, Swapped: m.Swapped, IO: m.IO, System: m.System, Service: m.Service,
-			Throttled: m.Waits.Throttled, MemoryStall: m.Waits.MemoryStall, AtMemoryLimit: m.Waits.AtMemoryLimit}
+			Throttled: m.Waits.Throttled, CPUStall: m.Waits.CPUStall, MemoryStall: m.Waits.MemoryStall, AtMemoryLimit: m.Waits.AtMemoryLimit}
 	}
 	proxy, _ := a.cfg.Keeper.Proxy(ctx) // without an answer it counts among the rest of the machine
 	c.Own = []int{a.cfg.Keeper.PID(), proxy.PID}

@@ -34,6 +34,7 @@ type Start struct {
 	System, Service string
 
 	Throttled     time.Duration // by its own quota
+	CPUStall      time.Duration
 	MemoryStall   time.Duration
 	AtMemoryLimit bool // its own
 }

@@ -67,6 +67,7 @@ func TestOnlyTheMachinesShortageIsAStall(t *testing.T) {
 		"the same on a busy machine":     {values{cpu: 10, cpuStall: 8}, "", waits{throttled: 5}, `{"cpu":8}`},
 		"a foreign program at its quota": {values{cpu: 1, cpuStall: 9}, "", waits{}, `{"cpu":1}`},
 		"a service at its memory limit":  {values{memoryStall: 6, diskStall: 7}, "", waits{atMemoryLimit: 6}, `{"memory":0,"disk":1}`},
+		"a container on a busy host":     {values{}, "group", waits{forCPU: 9}, `{"cpu":9,"memory":0}`},
 		"a container of version 1":       {values{}, "group", waits{forMemory: 3}, `{"cpu":8,"memory":3}`},
 	} {
 		before := machine{cores: capacity.Limit{Amount: 1, Group: c.group}, memory: capacity.Limit{Group: c.group}}

@@ -15,10 +15,14 @@ type waits struct {
 	throttled     float64 // by their own quotas
 	atMemoryLimit float64 // at their own limits
 	forMemory     float64 // the longest of those below their limits
+	forCPU        float64 // likewise
 }
 
 func (w *waits) add(before, now Start) {
 	w.throttled += max(0, now.Throttled-before.Throttled).Seconds()
+	if now.Throttled == before.Throttled {
+		w.forCPU = max(w.forCPU, (now.CPUStall - before.CPUStall).Seconds())
+	}
 	stall := max(0, now.MemoryStall-before.MemoryStall).Seconds()
 	if before.AtMemoryLimit || now.AtMemoryLimit {
 		w.atMemoryLimit += stall
@@ -43,7 +47,7 @@ func (m machine) since(before machine, span time.Duration, w waits) figures {
 	f[memoryStall] -= w.atMemoryLimit
 	f[diskStall] -= w.atMemoryLimit // such a service reads its evicted pages again
 	if m.cores.Group != "" {
-		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span))
+		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span), w.forCPU) // on a busy host it does not even get its quota
 	}
 	if m.memory.Group != "" && !f.has(memoryStall) { // version 1 counts none
 		f[memoryStall] = w.forMemory
