@@ -238,7 +238,7 @@ func (j outsideJournal) named(f struckFault) bool {
 }
 
 func (j outsideJournal) failedDuring(p period) bool {
-	return slices.ContainsFunc(j.visits, func(v pageVisit) bool { return v.failure != "" && p.contains(v.to) })
+	return slices.ContainsFunc(j.visits, func(v pageVisit) bool { return v.failure != "" && p.contains(v.from) })
 }
 
 func (j outsideJournal) unpagedFaults() (found []string) {
