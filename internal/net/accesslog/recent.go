@@ -35,8 +35,8 @@ type Waiter interface {
 	Waited() time.Duration
 	// Occupying returns Entry.Occupied so far while the upload is in progress, and 0 after it.
 	Occupying() time.Duration
-	// Request says what was asked for. A page is what a browser navigates to.
-	Request() (method, path string, isPage bool)
+	// IsPage returns Entry.Page.
+	IsPage() bool
 }
 
 type destination struct{ system, service, upstream string }
@@ -94,7 +94,7 @@ func isFile(name string) bool {
 
 // unanswered is the Tally of one request that has waited in vain.
 func unanswered(w Waiter) health.Tally {
-	if _, _, isPage := w.Request(); isPage {
+	if w.IsPage() {
 		return health.Tally{Unanswered: 1, HungPages: 1}
 	}
 	return health.Tally{Unanswered: 1}

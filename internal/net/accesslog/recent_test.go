@@ -46,7 +46,7 @@ func (w *waiter) Waited() time.Duration { return w.waited }
 
 func (w *waiter) Occupying() time.Duration { return 0 }
 
-func (w *waiter) Request() (method, path string, isPage bool) { return "GET", "/", true }
+func (w *waiter) IsPage() bool { return true }
 
 func TestUnanswered(t *testing.T) {
 	t.Parallel()

@@ -67,10 +67,7 @@ func (t *turn) Occupying() time.Duration {
 	return t.occupied()
 }
 
-func (t *turn) Request() (method, path string, isPage bool) {
-	x := t.exchange
-	return x.entry.Method, x.entry.Path, isNavigation(x.request.Header)
-}
+func (t *turn) IsPage() bool { return t.exchange.entry.Page }
 
 func isNavigation(h http.Header) bool {
 	if mode := h.Get("Sec-Fetch-Mode"); mode != "" { // browsers send it only over HTTPS
