@@ -51,7 +51,7 @@ type guest struct {
 func newGuest(n *Node) *guest {
 	m := n.machine
 	g := &guest{m: m, dir: filepath.Join(n.dir, "guest")}
-	debian := qemu.Debian(n.c.t, g.dir, n.Name, m.at().String(), ObserverHost)
+	debian := qemu.Debian(n.c.t, qemu.Debian13, g.dir, n.Name, m.at().String(), ObserverHost)
 	debian.Flags = append(debian.Flags, qemu.Hardware(n.c.config.guestMegabytes, fmt.Sprint("p", m.number), hardwareAddress(m.number))...)
 	for tag, dir := range map[string]string{"bin": n.c.bin, "etc": m.etc} {
 		debian.Flags = append(debian.Flags, "-virtfs", fmt.Sprintf("local,path=%s,mount_tag=%s,security_model=none,readonly=on", dir, tag))

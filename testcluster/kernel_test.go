@@ -88,7 +88,7 @@ func TestStockKernel(t *testing.T) {
 }
 
 func (s *stockSite) bootDebian() {
-	s.machine = qemu.Debian(s.t, s.dir, "vm", emulatedHost, ObserverHost)
+	s.machine = qemu.Debian(s.t, qemu.Debian13, s.dir, "vm", emulatedHost, ObserverHost)
 	s.powerOn(s.machine)
 	s.eventually("the machine has booted", func() error {
 		_, err := s.try(emulatedHost, "test -e /sys/fs/cgroup/cgroup.controllers")

@@ -1,8 +1,8 @@
-# Makes kernel, initrd and disk: a small Debian 13 with systemd and sshd. key logs root in. Name and address come from the kernel's command line.
+# Makes kernel, initrd and disk: a small Debian of the release $1 with systemd and sshd. key logs root in. Name and address come from the kernel's command line.
 . /etc/os-release
 sources=/etc/apt/sources.list.d/debian.sources
 [ -e $sources ] || sources=/etc/apt/sources.list
-release=trixie mirrors=mirrors.${sources##*.}
+release=$1 mirrors=mirrors.${sources##*.}
 sed "s/$VERSION_CODENAME/$release/g" $sources >$mirrors
 apt-config dump | sed -En '/^Acquire::(https?::|Check-|Retries)/p' >apt.conf
 
@@ -13,7 +13,7 @@ printf '%s\n' virtio_pci virtio_blk ext4 >initramfs-tools/modules
 
 # What mmdebstrap mounts ends with its namespace, even if it is killed.
 unshare --mount mmdebstrap --variant=apt --aptopt=./apt.conf --dpkgopt=force-unsafe-io --essential-hook='cp -r initramfs-tools "$1/etc"' \
-  --include=linux-image-amd64,systemd-sysv,udev,dbus,openssh-server,apparmor,runc,crun $release root ./$mirrors
+  --include=linux-image-amd64,systemd-sysv,udev,dbus,openssh-server,apparmor,runc,crun,drbd-utils,xfsprogs,iproute2,sqlite3,ufw $release root ./$mirrors
 rm root/etc/dpkg/dpkg.cfg.d/99mmdebstrap # packages that tests install must survive a power cut
 
 ssh-keygen -q -t ed25519 -N '' -f key
@@ -29,5 +29,5 @@ find root/etc/apparmor.d -maxdepth 1 -type f ! -name runc ! -name crun ! -name u
 
 mv root/boot/vmlinuz-* kernel
 mv root/boot/initrd.img-* initrd
-mkfs.ext4 -q -d root disk 6G
+mkfs.ext4 -q -d root disk 12G
 rm -r root apt.conf $mirrors initramfs-tools

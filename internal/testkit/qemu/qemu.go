@@ -69,11 +69,19 @@ func Kernel(t testing.TB, arch Arch) string {
 	return cached(t, "kernel", kernelScript, string(arch))
 }
 
+// Release is the code name of a Debian.
+type Release string
+
+const (
+	Debian12 Release = "bookworm"
+	Debian13 Release = "trixie"
+)
+
 // Debian returns an AMD64 machine in a network of 16 bits. It puts its disk, and root's SSH key as key, into dir.
-func Debian(t testing.TB, dir, hostname, address, gateway string) Machine {
+func Debian(t testing.TB, release Release, dir, hostname, address, gateway string) Machine {
 	t.Helper()
 	need(t, boards[AMD64].emulator, "mmdebstrap", "mkfs.ext4")
-	made := cached(t, "debian", diskScript)
+	made := cached(t, "debian", diskScript, string(release))
 	check(t, os.MkdirAll(dir, 0o755))
 	if out, err := exec.CommandContext(t.Context(), "cp", "--sparse=always", made+"/disk", made+"/key", made+"/key.pub", dir).CombinedOutput(); err != nil {
 		t.Fatalf("copy the disk: %v\n%s", err, out)
