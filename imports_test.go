@@ -26,6 +26,7 @@ const (
 	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage "
 	apiTypes    set = "node/api cli/words "
 	networking  set = "internal/net/... "
+	mirroring   set = "internal/mirror/... "
 	packing     set = "internal/image/... internal/nix/... internal/upload internal/ignore internal/dumps internal/filecopy snapshotstore/tree "
 	reports     set = "internal/doctor internal/graph internal/web internal/dashboard "
 	proxy       set = "node/internal/net/proxy node/internal/net/forward node/internal/net/ingress node/internal/net/resolver "
@@ -44,18 +45,19 @@ var groups = []struct{ members, imports set }{
 	{"internal/text/phrase", apiTypes},
 	{basics, ""},
 	{networking, decisions},
+	{mirroring, networking},
 	{packing, nouns},
 	{"mesh/...", "internal/net/hostaddr"},
 	{"raftfsm/...", "model/state"},
 	{"snapshotstore/...", "internal/upload"},
 	{"internal/backup/...", "snapshotstore/... internal/net/hostaddr"},
 	{"internal/engine", "model/state"},
-	{"activate/... internal/pgserver/...", nouns + networking + packing + "internal/engine"},
+	{"activate/... internal/pgserver/...", nouns + networking + mirroring + packing + "internal/engine"},
 	{reports, decisions + apiTypes + networking + "mesh"},
-	{proxy, networking + "model/state model/budget mesh"}, // it works without agent and log
+	{proxy, networking + mirroring + "model/state model/budget mesh"}, // it works without agent and log
 	{"node/client", decisions + apiTypes + packing + "cli/login cli/pack cli/source"},
-	{"node/...", decisions + networking + packing + reports + "activate/... internal/engine internal/pgserver internal/backup/... mesh raftfsm/... snapshotstore/..."},
-	{"cli/...", decisions + packing + reports + "internal/backup/remote internal/net/hostaddr mesh node node/api node/build node/client node/trust"},
+	{"node/...", decisions + networking + mirroring + packing + reports + "activate/... internal/engine internal/pgserver internal/backup/... mesh raftfsm/... snapshotstore/..."},
+	{"cli/...", decisions + mirroring + packing + reports + "internal/backup/remote internal/net/hostaddr mesh node node/api node/build node/client node/trust"},
 	{".", "cli"},
 }
 

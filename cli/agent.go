@@ -16,6 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/mirror/relay"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
@@ -177,7 +179,20 @@ func ownVersion() string { return node.Version }
 
 // agentHelpers returns the hidden commands that an agent starts.
 func agentHelpers() []*cobra.Command {
-	return []*cobra.Command{newKeeperCommand(), newProxyCommand(), newAcceptCommand(), newBuildSandboxCommand()}
+	return []*cobra.Command{newKeeperCommand(), newProxyCommand(), newAcceptCommand(), newBuildSandboxCommand(),
+		newMirrorHelper(relay.Command, "Carry a mirror's writes to the other node", relay.Main),
+		newMirrorHelper(syncer.Command, "Sync a mirrored disk", syncer.Main)}
+}
+
+func newMirrorHelper(command, does string, run func(dataDir, name string) error) *cobra.Command {
+	return &cobra.Command{
+		Use:     command + " DIR NAME",
+		Short:   does + "; started by the agent",
+		Example: "  isonomia " + command + " /var/lib/isonomia shop",
+		Hidden:  true,
+		Args:    cobra.ExactArgs(2),
+		RunE:    func(_ *cobra.Command, args []string) error { return run(args[0], args[1]) },
+	}
 }
 
 func newKeeperCommand() *cobra.Command {

@@ -100,3 +100,19 @@ func CheckPeer(c *net.UnixConn) error {
 	}
 	return nil
 }
+
+// Kill sends SIGKILL to the process, unless it has ended.
+func (p Peer) Kill() (err error) {
+	switch {
+	case p.handle >= 0:
+		err = unix.PidfdSendSignal(p.handle, unix.SIGKILL, nil, 0)
+	case p.PID > 0:
+		err = unix.Kill(p.PID, unix.SIGKILL)
+	default:
+		err = errors.New("it is in another PID namespace")
+	}
+	if err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("kill process %d: %w", p.PID, err)
+	}
+	return nil
+}

@@ -1,8 +1,10 @@
 package forward
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -11,6 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/isonomia-mesh/isonomia/internal/mirror/relay"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
@@ -22,6 +25,8 @@ const (
 	lastRequests   = time.Second            // for links that wait when the listener is closed
 	upstreamLag    = 250 * time.Millisecond // the asking node may have a newer table
 )
+
+var errHandedOver = errors.New("a mirror's relay has taken the connection")
 
 // linkServer accepts the links of other proxies.
 type linkServer struct {
@@ -79,6 +84,10 @@ func (s *linkServer) sourceOf(c net.Conn) string {
 func (s *linkServer) admit(ctx context.Context, l *link, source string) (node, line string, err error) {
 	defer context.AfterFunc(ctx, l.Reset)()
 	leave := s.wait(source, l, 2*handshakeTimeout)
+	if relay.Calls(l.records.TCPConn) {
+		defer leave()
+		return "", "", cmp.Or(relay.HandOver(s.f.cfg.Dir, l.records.TCPConn), errHandedOver)
+	}
 	err = l.tls.Handshake()
 	if leave(); err != nil {
 		s.f.counts.strangers.Add(1)
