@@ -1,0 +1,78 @@
+package drbd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Installed returns why this machine cannot have a mirror, as far as that shows without loading a module. It starts no process.
+func Installed() error {
+	if os.Geteuid() != 0 {
+		return errors.New("its agent does not run as root")
+	}
+	var reasons []string
+	if missing := missingPackages(); len(missing) > 0 {
+		reasons = append(reasons, "install "+strings.Join(missing, " and "))
+	}
+	if err := checkKernel(); err != nil {
+		reasons = append(reasons, err.Error())
+	}
+	if len(reasons) > 0 {
+		return errors.New(strings.Join(reasons, "; "))
+	}
+	return nil
+}
+
+// Check returns why this machine cannot have a mirror. It loads the modules.
+func Check(ctx context.Context) error {
+	if err := Installed(); err != nil {
+		return err
+	}
+	if !exists(rooted(procFile)) {
+		if err := run(ctx, "modprobe", "--all", "loop", "xfs", "drbd"); err != nil {
+			return err
+		}
+	}
+	if !exists(loopControl) {
+		return errors.New("it has no loop devices: a mirror needs a machine, not a container")
+	}
+	return checkKernel()
+}
+
+func missingPackages() (missing []string) {
+	for _, need := range []struct{ program, from string }{{"drbdsetup", "drbd-utils"}, {"mkfs.xfs", "xfsprogs"}} {
+		if _, err := lookPath(need.program); err != nil {
+			missing = append(missing, need.from)
+		}
+	}
+	return missing
+}
+
+func checkKernel() error {
+	if proc, err := os.ReadFile(rooted(procFile)); err == nil {
+		if !bytes.HasPrefix(proc, []byte("version: 8.4.")) {
+			return errors.New("it has loaded another DRBD than the kernel's own 8.4")
+		}
+		return nil
+	}
+	var name unix.Utsname
+	if err := unix.Uname(&name); err != nil {
+		return err
+	}
+	release := unix.ByteSliceToString(name.Release[:])
+	for _, modules := range []string{"/lib/modules/", "/run/booted-system/kernel-modules/lib/modules/"} { // the second is NixOS's
+		if entries, _ := os.ReadDir(rooted(modules + release + "/kernel/drivers/block/drbd")); len(entries) > 0 {
+			return nil
+		}
+	}
+	if bytes.Contains(name.Version[:], []byte("Ubuntu")) {
+		return fmt.Errorf("its kernel lacks the module drbd: install linux-modules-extra-%s", release)
+	}
+	return fmt.Errorf("its kernel %s lacks the module drbd: boot one that has it, such as Debian's", release)
+}
