@@ -157,7 +157,7 @@ func carry(rep *Reporter, d, server *serviceDecl) {
 
 // checkTakeOver refuses a take_over that has nothing to go on from. The plan explains that of a carried database.
 func checkTakeOver(rep *Reporter, d *serviceDecl) {
-	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried {
+	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried || d.OnMirror() {
 		return
 	}
 	hint := `Write copies = 2, so that another node has a copy, and every = "1h" or the like, so that it is not old.`

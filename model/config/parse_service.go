@@ -47,6 +47,7 @@ type serviceDecl struct {
 
 	restartAt      hcl.Range
 	healthDisabled bool
+	mirror         mirrorDecl
 }
 
 // link is a relation to another service, as written.
@@ -675,6 +676,7 @@ func (p *parser) state(d *serviceDecl, b block) {
 	d.State.SecondCopy = p.read.boolOf(c.has("second_copy"), false) && !wantsOneCopy
 	d.State.Freeze = p.read.boolOf(c.has("freeze"), d.State.SecondCopy && d.State.Every == 0)
 	p.drill(d.State, c)
+	p.mirror(d, c)
 	d.stateAt = b.at
 }
 

@@ -103,6 +103,8 @@ type Service struct {
 	Container string
 	// Carried says that Container is a server of type postgresql, with which its data move.
 	Carried bool
+	// Mirrored is that of its instances: see state.InstanceSpec.
+	Mirrored bool
 	// Version is the major version of such a server; 0 if the model does not say.
 	Version int
 

@@ -24,6 +24,7 @@ func (p *parser) validate() {
 	p.orderJobs()
 	p.enterContainers()
 	p.attachBinds()
+	p.addMirror()
 	checkPackages(p)
 	checkIDs(p)
 	p.checkAliases()

@@ -50,10 +50,16 @@ func (c *Cluster) Replicas() string {
 // Sync lets the replica of Server on a node catch up.
 func (c *Cluster) Sync(name string) {
 	c.t.Helper()
+	c.SyncOf(Server, name)
+}
+
+// SyncOf is Sync for any component.
+func (c *Cluster) SyncOf(component, name string) {
+	c.t.Helper()
 	for _, status := range []state.ReplicaStatus{state.CatchingUp, state.Sync} {
-		all := c.S.Replication.At(Server)
+		all := c.S.Replication.At(component)
 		replica, _ := all.Replica("id-" + name)
-		c.Must(state.MarkReplica{Component: Server, Node: all.Primary, Replica: replica.Node, Base: replica.Revision, Status: status})
+		c.Must(state.MarkReplica{Component: component, Node: all.Primary, Replica: replica.Node, Base: replica.Revision, Status: status})
 	}
 }
 

@@ -54,7 +54,7 @@ func ApplicationOf(s *state.State, system, service string) []string {
 func StoresOf(s *state.State, system, service string) (stores []state.Instance) {
 	for _, name := range ApplicationOf(s, system, service) {
 		for _, r := range s.ServiceInstances(system, name) {
-			if r.Managed && !r.Obsolete && r.Carrier == "" {
+			if r.HasSnapshots() && !r.Obsolete && r.Server() == "" {
 				stores = append(stores, r)
 				break
 			}

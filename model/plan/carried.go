@@ -24,6 +24,9 @@ func (in Compose) component(s *config.Service) string {
 
 // carrier returns InstanceSpec.Carrier for a service.
 func (in Compose) carrier(s *config.Service) string {
+	if s.OnMirror() {
+		return state.MirrorKey(in.System)
+	}
 	if !s.Carried {
 		return ""
 	}
@@ -36,7 +39,7 @@ func (in Compose) ownCustody(s *config.Service) state.Custody {
 		return state.Custody{}
 	}
 	held := in.State.Custody.At(cmp.Or(in.conversionSource(s), in.component(s)))
-	if s.Carried && held.Carrier == in.carrier(s) {
+	if held.Carrier != "" && held.Carrier == in.carrier(s) {
 		return state.Custody{}
 	}
 	return held
@@ -50,6 +53,9 @@ func (c *composer) checkCarriers() {
 	for _, s := range c.services {
 		if s.Replicates() && c.in.State.Version < state.ReplicationVersion {
 			c.fail(s.Range, fmt.Sprintf("service %q has type %q, which not all nodes support yet", s.Name, s.Type), upgradeHint)
+		}
+		if s.IsMirror() && c.in.State.Version < state.MirrorVersion {
+			c.fail(s.Range, "not all nodes support mirror yet", upgradeHint)
 		}
 		if !s.Carried {
 			continue
@@ -70,6 +76,9 @@ func (in Compose) strandsData(s *config.Service) (summary, hint string) {
 	dumps := func(r state.Instance) bool { return r.Managed && held.IsWith(r.InstanceSpec) && r.Halted == "" }
 	if held.Node == "" || held.Carrier == in.carrier(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
 		return "", ""
+	}
+	if s.OnMirror() || state.IsMirror(held.Carrier) {
+		return fmt.Sprintf("service %q does not run, so its data cannot move onto a mirror or off it", s.Name), "Deploy or start it as it was. The next deployment can then change mirror."
 	}
 	return fmt.Sprintf("the data of service %q are in %s, where it does not run now", s.Name, describeCarrier(held.Carrier)),
 		"Deploy or start it there first. The next deployment can then move it."
@@ -120,7 +129,7 @@ func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSp
 	all := slices.Clone(deps)
 	for _, d := range deps {
 		isServer := func(o state.InstanceSpec) bool { return o.Service == d.Guest }
-		if d.Carrier != "" && slices.Contains(r.Follows, d.Service) && !slices.ContainsFunc(all, isServer) {
+		if d.Server() != "" && slices.Contains(r.Follows, d.Service) && !slices.ContainsFunc(all, isServer) {
 			all, r.Follows = append(all, c.instance(d.Guest, d.Node)), append(r.Follows, d.Guest)
 		}
 	}
@@ -130,7 +139,7 @@ func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSp
 
 // ownSpec returns the spec of an instance without the settings that its carrier decides.
 func ownSpec(r state.InstanceSpec) state.Spec {
-	if r.Carrier != "" {
+	if r.Server() != "" {
 		r.Spec.Settings = maps.Clone(r.Spec.Settings)
 		for _, name := range types.CarrierSettings() {
 			delete(r.Spec.Settings, name.String())
@@ -147,10 +156,13 @@ func carries(r state.InstanceSpec) bool {
 // Endangers reports whether the data of used, which is r or a dependency, need a snapshot ahead of r's start. A client endangers
 // its database, not the whole server. A database that only restarts with its server endangers nothing.
 func Endangers(s *state.State, r, used state.InstanceSpec) bool {
+	if used.IsMirror() {
+		return false
+	}
 	if used.Key != r.Key {
 		return !carries(used)
 	}
-	return r.Carrier == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
+	return r.Server() == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
 		return old.Obsolete && program(ownSpec(old.InstanceSpec)) == program(ownSpec(r))
 	})
 }

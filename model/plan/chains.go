@@ -158,7 +158,7 @@ func DescribeCoverage(snaps []state.Snapshot) string {
 
 // BackedUpIn returns the component whose snapshots take a state to remotes: its carrier, or else itself.
 func BackedUpIn(s *state.State, component string) string {
-	if carrier := s.Custody.At(component).Carrier; carrier != "" && !s.PolicyOf(carrier).NotOffsite {
+	if carrier := s.Custody.At(component).Server(); carrier != "" && !s.PolicyOf(carrier).NotOffsite {
 		return carrier
 	}
 	return component

@@ -365,6 +365,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	c.checkPublished(s, node)
 	r.Guest, r.Network = s.Container, s.Network
 	r.Replicates, r.Carrier = s.Replicates(), c.in.carrier(s)
+	r.Mirrored = s.Mirrored
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
 	r.Exclusive = c.exclusive(s, node)
 	if r.Managed {
@@ -545,7 +546,7 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 			settings[typ.Password.String()] = c.in.State.Credential(c.in.System, t.Name)
 		}
 	}
-	all := typ.Values(t.Name, c.stateDir(t.Name, id), settings)
+	all := typ.Values(t.Name, c.stateDir(t, id), settings)
 	if c.firstEdition() {
 		delete(all, "password") // like logins, this output came later
 	} else if c.in.State.Version >= 3 && typ.HasLogin() {

@@ -18,12 +18,15 @@ const (
 )
 
 // stateDir returns a service's state directory on a node; "" if the node has not announced its data directory.
-func (c *composer) stateDir(service, node string) string {
+func (c *composer) stateDir(s *config.Service, node string) string {
 	data := c.in.State.Nodes.At(node).Attributes[state.DataAttribute]
 	if data == "" {
 		return ""
 	}
-	return path.Join(data, types.StatePath(c.in.System, service))
+	if s.OnMirror() {
+		return path.Join(data, types.MirroredStatePath(c.in.System, s.Name))
+	}
+	return path.Join(data, types.StatePath(c.in.System, s.Name))
 }
 
 // ownState returns self.state; "" for a service that does not name it.
@@ -32,7 +35,7 @@ func (c *composer) ownState(s *config.Service, node string) string {
 		return ""
 	}
 	c.needsVersion7(s, "self.state")
-	dir := c.stateDir(s.Name, node)
+	dir := c.stateDir(s, node)
 	if dir == "" {
 		c.fail(s.Range, fmt.Sprintf("self.state is not known: node %s has not announced its data directory", c.in.State.NodeName(node)), "Wait until it has been heard.")
 	}

@@ -14,6 +14,9 @@ const asked = "request"
 // halted returns the value of Halted for r; "" if r should run. An instance stays halted if it is unchanged, or only
 // moves in an adaptation.
 func (c *composer) halted(r state.InstanceSpec) string {
+	if r.IsMirror() { // the data of stopped services stay readable, and mirrored
+		return ""
+	}
 	if on, said := c.in.Halt[r.Service]; said {
 		if on {
 			return asked

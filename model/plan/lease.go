@@ -81,7 +81,7 @@ func allHealthy(s *state.State) *state.State {
 func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
 	replicated := false
 	for _, m := range group {
-		if server := c.named[m.Container]; m.State == nil || !m.State.Managed || server != nil && server.Replicates() {
+		if server := c.named[m.Container]; m.State == nil || !m.State.Managed || m.OnMirror() || server != nil && server.Replicates() {
 			continue
 		}
 		policy := c.in.State.Policy(c.in.System, m.Name)

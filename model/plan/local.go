@@ -36,7 +36,7 @@ func (u localUse) String() string {
 	if u.closed {
 		return "a closed port"
 	}
-	if u.target.Type == types.Volume || u.path {
+	if u.target.Type == types.Volume || u.target.IsMirror() || u.path {
 		return "the data"
 	}
 	if u.output == "" {
@@ -50,6 +50,9 @@ func (u localUse) wayOut() string {
 	if u.closed {
 		return `give the port expose = "public".`
 	}
+	if u.target.IsMirror() {
+		return "do without mirror: all mirrored data of a system share one node."
+	}
 	if u.target.Type == types.Volume {
 		return "do without the volume, which is on one node. Several instances can share it there, with per_node and exclusive = false."
 	}
@@ -61,6 +64,9 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 	out := volumeUses(named, s)
 	if host := named[s.Container]; host != nil {
 		out = append(out, localUse{service: s, target: host, at: s.Range})
+	}
+	if disk := named[state.MirrorService]; s.OnMirror() && disk != nil {
+		out = append(out, localUse{service: s, target: disk, at: s.Range})
 	}
 	target := func(alias string) *config.Service { return named[s.DependsOn[alias]] }
 	some := false
@@ -166,7 +172,7 @@ func (in Compose) heaviest(services []*config.Service) []*config.Service {
 // leavesContainer refuses a change of container that would leave a service's data behind. The caller has found such data.
 // It returns a summary ("" if none) and a hint.
 func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
-	if s.Carried || in.State.Custody.At(in.component(s)).Carrier != "" {
+	if in.carrier(s) != "" || in.State.Custody.At(in.component(s)).Carrier != "" {
 		return in.strandsData(s)
 	}
 	where := func(host string) string {

@@ -152,11 +152,21 @@ func (c *composer) cannotBePrimary(s *config.Service, id string) string {
 	return c.cannotRead(s, v, source, id)
 }
 
+func differsInArchitecture(n, source state.Node) string {
+	if has, needed := n.Attributes[state.AttrArch], source.Attributes[state.AttrArch]; differ(has, needed) {
+		return fmt.Sprintf("it has the architecture %s, and the data are of %s", has, needed)
+	}
+	return ""
+}
+
 // cannotRead returns why a node cannot work on the files that a server writes on the node source; "" if it can.
 func (c *composer) cannotRead(s *config.Service, v majors, source, id string) string {
 	from, n := c.in.State.Nodes.At(source), c.in.State.Nodes.At(id)
-	if has, needed := n.Attributes[state.AttrArch], from.Attributes[state.AttrArch]; differ(has, needed) {
-		return fmt.Sprintf("it has the architecture %s, and the data are of %s", has, needed)
+	if s.IsMirror() {
+		return c.cannotPair(s, source, id)
+	}
+	if why := differsInArchitecture(n, from); why != "" {
+		return why
 	}
 	if c.namesPrograms(s, id) {
 		return ""

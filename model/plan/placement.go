@@ -540,7 +540,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 			return "it " + why
 		}
 	}
-	if why := cmp.Or(c.in.convertsElsewhere(s, id), c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
+	if why := cmp.Or(c.in.convertsElsewhere(s, id), c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id), c.cannotMirror(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -580,6 +580,9 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 // isThere reports whether a node has the service's state, or an instance of it that is more than planned.
 func (in Compose) isThere(s *config.Service, id string) bool {
 	there := func(r state.Instance) bool { return r.Node == id && (r.Phase != state.Planned || r.MayRun) }
+	if s.Mirrored && in.State.Custody.At(state.MirrorKey(in.System)).Node == id {
+		return true
+	}
 	if s.Carried && in.home(in.Model.Service(s.Container)) == id {
 		return true
 	}

@@ -389,6 +389,11 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("its user ids in the paths of the node changed")
 		x.Launch.Container.NodeOwners = y.Launch.Container.NodeOwners
 	}
+	if a.Mirrored != b.Mirrored {
+		add("mirror changed to %v", b.Mirrored)
+		x.Launch.Binds = mirroredBinds(x.Launch.Binds)
+		y.Launch.Binds = mirroredBinds(y.Launch.Binds)
+	}
 	if x.Launch.Binds != y.Launch.Binds {
 		add("its volumes or mounts changed")
 		x.Launch.Binds = y.Launch.Binds

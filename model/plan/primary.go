@@ -10,9 +10,11 @@ import (
 
 // This file places the primary of a server; replicas.go chooses the nodes of its replicas.
 
-// withDatabases returns a server and the databases in it.
+// withDatabases returns a server and the databases in it, or a mirror and all that fail over with it.
 func (c *composer) withDatabases(server *config.Service) []*config.Service {
-	return slices.DeleteFunc(slices.Clone(c.services), func(s *config.Service) bool { return s != server && s.Container != server.Name })
+	return servicesWhere(c.services, func(s *config.Service) bool {
+		return s == server || s.Container == server.Name || server.IsMirror() && s.Mirrored
+	})
 }
 
 // pinnedNodes returns the nodes that the pins of a server and of its databases allow; nil if there are no pins.

@@ -12,6 +12,12 @@ func describeMove(s *state.State, old, r state.InstanceSpec) string {
 	held, all := s.Custody.At(r.CustodyKey()), s.Replication.At(r.CustodyKey())
 	switch {
 	case !r.Managed:
+	case r.OnMirror() && old.OnMirror():
+		return "its data follow the mirror"
+	case r.OnMirror():
+		return "its data move onto the mirror"
+	case old.OnMirror():
+		return "its data move off the mirror"
 	case r.Carrier != old.Carrier:
 		return fmt.Sprintf("its data are dumped, and loaded into %s", describeCarrier(r.Carrier))
 	case r.Carrier != "":

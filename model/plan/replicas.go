@@ -204,6 +204,9 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 		return all.Nodes()
 	}
 	x.failing = failing
+	if x.server.IsMirror() {
+		return x.wantedPartner()
+	}
 	return x.wanted()
 }
 
@@ -227,7 +230,7 @@ func (x *replicaChoice) describeObstacles() string {
 
 // checkReplicas says which servers will lack replicas.
 func (c *composer) checkReplicas() {
-	if len(c.versions) == 0 {
+	if !slices.ContainsFunc(c.services, (*config.Service).Replicates) {
 		return
 	}
 	taken := nodeNeeds{}
@@ -269,6 +272,10 @@ func (x *replicaChoice) warnOfExtensions(id string) {
 
 // tellShortage refuses a strict server with too few nodes. A shortage that the deployment does not cause must not block it.
 func (x *replicaChoice) tellShortage(possible int) {
+	if x.server.IsMirror() {
+		x.tellNoPartner()
+		return
+	}
 	s, key := x.server, x.in.component(x.server)
 	was := x.in.State.PolicyOf(key)
 	misplaced := x.trusted.MisplacedReplicas(key)

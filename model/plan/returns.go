@@ -32,7 +32,7 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 		} else if upgraded[r.Carrier] && sameJSON(r.Spec.Schema, newestOf(s, r.CustodyKey()).Spec.Schema) {
 			continue // the server's snapshot has its data
 		}
-		if !touched[r.Service] || !r.Managed {
+		if !touched[r.Service] || !r.HasSnapshots() {
 			continue
 		}
 		snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Of <= target.Last })

@@ -65,7 +65,7 @@ func ServersOn(s *state.State, node string) map[string]Server {
 	used, possible, systems := map[string]Server{}, map[string]Server{}, map[string]bool{}
 	for key := range s.Policies.All() {
 		for _, r := range s.ServiceInstances(state.SplitLeaseKey(key)) {
-			if v := ServerOf(r.InstanceSpec); hasServer(v.Type) && !r.IsSaver() && r.Carrier == "" {
+			if v := ServerOf(r.InstanceSpec); hasServer(v.Type) && !r.IsSaver() && r.Server() == "" {
 				if systems[r.System] = true; r.Node == node {
 					used[v.Name()] = v
 				}

@@ -91,6 +91,8 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 		return cmd, 0, "its node is up"
 	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):
 		return cmd, 0, "its data are already moving"
+	case state.IsMirror(c.Carrier):
+		return cmd, 0, "its data follow the mirror"
 	case c.Carrier != "":
 		return cmd, 0, "its data follow their server"
 	case !ever && policy.TakeOver < 0:
@@ -131,7 +133,7 @@ func byHand(s *state.State, key, holder string) string {
 	system, service, _ := state.SplitCustodyKey(key)
 	stranded := 0
 	for component, held := range s.Custody.Refs(system + "/") {
-		if held.Node != holder || held.Carrier != "" {
+		if held.Node != holder || held.Server() != "" {
 			continue
 		}
 		if _, hasCopy := s.Copies(component).Best(state.Copy.Loads); hasCopy {
@@ -166,6 +168,6 @@ func loadsUnasked(p state.StatePolicy) func(state.Copy) bool {
 func SavesAtShutdown(s *state.State, r state.Instance) bool {
 	isCopied := s.Policy(r.System, r.Service).Copies > 1 || hasSecondCopy(s, r)
 	held := s.Custody.At(r.CustodyKey())
-	hasOwnFiles := r.Managed && r.Carrier == "" && held.IsWith(r.InstanceSpec)
+	hasOwnFiles := r.HasSnapshots() && r.Server() == "" && held.IsWith(r.InstanceSpec)
 	return isCopied && hasOwnFiles && !state.Heir(s, r.CustodyKey()).HasAll()
 }

@@ -28,6 +28,9 @@ func (c *composer) resolveVolumes(s *config.Service, sp *state.Spec) {
 	if (s.Type == types.Volume || sp.Launch.Binds != "") && c.in.State.Version < state.VolumesVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has a volume or a mount block, which not all nodes support yet", s.Name), upgradeHint)
 	}
+	if s.Mirrored {
+		sp.Launch.Binds = mirroredBinds(sp.Launch.Binds)
+	}
 	if s.Type != types.Volume {
 		return
 	}

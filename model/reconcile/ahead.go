@@ -59,6 +59,8 @@ func WhySaved(s *state.State, r state.Instance) SaveReason {
 		return SaveReason{"its major version changes", "before its major upgrade"}
 	case custody.Next != "":
 		return SaveReason{"its schema changes", "before its schema changes"}
+	case state.MovesTo(s, r.InstanceSpec) == r.Node && types.Of(r.Spec.Type).StateDir:
+		return SaveReason{"its state moves to another disk", "moves onto the mirror or off it"}
 	case state.MovesTo(s, r.InstanceSpec) == r.Node:
 		return SaveReason{"its state moves to another server", "moves to another server"}
 	case state.MustMove(s, r.InstanceSpec):

@@ -44,7 +44,7 @@ func MayRun(s *state.State, r state.InstanceSpec, own Own) bool {
 	}
 	term, revoked := own.Permits.Term(s, r.Node, r.LeaseKey())
 	stop, _ := Extension(term, cmp.Or(r.Spec.Grace, types.Grace))
-	promised := r.IsReplicable() && own.Promised[r.DataKey()]
+	promised := (r.IsReplicable() || r.Mirrored) && own.Promised[r.FailoverKey()]
 	return !revoked && (own.Leased || promised || term == state.Unlimited || own.Lapsed > 0 && own.Lapsed < stop)
 }
 

@@ -84,12 +84,15 @@ type PromotePlan struct {
 // ServerOf returns the instance of a replicated server, or of the one in which a database is.
 func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 	r, err := StateInstance(s, system, service)
+	if slices.ContainsFunc(s.ServiceInstances(system, service), func(o state.Instance) bool { return o.Mirrored && !o.Obsolete }) {
+		r, err = StateInstance(s, system, state.MirrorService)
+	}
 	if err == nil && r.Carrier != "" {
 		_, server, _ := state.SplitCustodyKey(r.Carrier)
 		r, err = StateInstance(s, system, server)
 	}
 	if r.Service != "" && !r.Replicates {
-		err = &Refusal{Message: service + " is no server with a primary", Hint: `Only type = "postgresql" has replicas. For other data, see isonomia restore --take-over.`}
+		err = &Refusal{Message: service + " is no server with a primary", Hint: `Only type = "postgresql" and mirror have replicas. For other data, see isonomia restore --take-over.`}
 	}
 	return r, err
 }

@@ -43,7 +43,9 @@ func (d *decision) failingReplicas(component string, all state.Replication) (nod
 // rebootingReplicas returns the nodes whose replicas are not replaced yet. A strict server cannot wait: its commits would, too.
 func (d *decision) rebootingReplicas(component string, all state.Replication) (nodes []string) {
 	for _, id := range all.Nodes() {
-		if d.s.Nodes.At(id).Off && !d.s.PolicyOf(component).Strict && !d.hasLasted("reboot/"+component+"/"+id, RebootPatience) {
+		n := d.s.Nodes.At(id)
+		mayReturn := n.Off || n.Down && state.IsMirror(component) // a mirror has one partner, and a new one needs all data
+		if mayReturn && !d.s.PolicyOf(component).Strict && !d.hasLasted("reboot/"+component+"/"+id, RebootPatience) {
 			nodes = append(nodes, id)
 		}
 	}

@@ -35,7 +35,9 @@ func IsStranded(s *state.State, r state.Instance) bool {
 }
 
 func planTakeOver(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
-	if carrier := s.Custody.At(r.CustodyKey()).Carrier; carrier != "" {
+	held := s.Custody.At(r.CustodyKey())
+	followsMirror := state.IsMirror(held.Carrier) && req.Generation == 0 && state.Heir(s, held.Carrier).Node != ""
+	if carrier := held.Carrier; held.Server() != "" || followsMirror {
 		return planForCarrier(s, carrier, holder, req)
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}

@@ -259,7 +259,7 @@ func (t *tx) takeOver(c TakeOver) Result {
 		return refuse(ErrEpoch, "node %s is not fenced", t.s.NodeName(c.Node))
 	case !lost && held.Node != c.Node && (held.Node != "" || held.From != c.Node):
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
-	case held.Node != "" && held.Carrier != "":
+	case held.Node != "" && held.Server() != "":
 		return refuse(ErrInvalid, "the data of %s follow their server", c.Service)
 	case !kept || !HeldByOther(t.s, t.s.WithBackup(snap), c.Node):
 		return refuse(ErrUnknown, "no node that is up has snapshot %d of %s", c.Snapshot, c.Service)

@@ -157,7 +157,9 @@ func (t *tx) handOver(component, node string) {
 	t.s.Replication = t.s.Replication.Set(component, all)
 	if t.s.Version >= DeposalVersion && !heir.HasAll() {
 		t.fork(component)
-		t.noteLoss(component, all.Primary, Snapshot{}, time.Time{})
+		for _, store := range t.s.withSnapshots(component) {
+			t.noteLoss(store, all.Primary, Snapshot{}, time.Time{})
+		}
 	}
 }
 
@@ -190,6 +192,9 @@ func notePrimary(s *State, r Instance) {
 	if r.Replicates && s.Version >= ReplicationVersion {
 		all := s.Replication.At(r.CustodyKey())
 		all.Promoting, all.Forks, all.Volume = false, false, r.DataVolume()
+		if r.IsMirror() {
+			all.Since = cmp.Or(all.Since, s.Custody.At(r.CustodyKey()).Epoch)
+		}
 		s.Replication = s.Replication.Set(r.CustodyKey(), all)
 	}
 }
@@ -211,6 +216,9 @@ func release(s *State, component string, all Replication) Replication {
 // in which a custody changes can leave a replica Sync.
 func (t *tx) followCustody() {
 	for component, all := range t.s.Replication.All() {
+		if isForsaken(t.s, component) {
+			t.dropMirror(component)
+		}
 		held, exists := t.s.Custody.Get(component)
 		if !exists {
 			t.s.Replication = t.s.Replication.Delete(component)
@@ -225,6 +233,7 @@ func (t *tx) followCustody() {
 		}
 		now := Replication{Primary: held.Node, Timeline: held.Timeline, Revision: t.index, Promoting: all.Promoting && held.Node != ""}
 		now.Forks, now.Suspects, now.Volume = all.Forks && now.Promoting, all.Suspects, all.Volume
+		now.Since = all.Since
 		if !changed {
 			now.Failure, now.Behind, now.Deposed = all.Failure, all.Behind, all.Deposed
 			now.Cause = all.Cause

@@ -22,6 +22,8 @@ type Bind struct {
 	Subpath string `json:"subpath,omitempty"` // below Shared or Package; "" = all of it
 	NoSeed  bool   `json:"no_seed,omitempty"` // a new volume does not get the image's files
 	Mode    uint32 `json:"mode,omitempty"`    // of File
+
+	Mirrored bool `json:"mirrored,omitempty"` // Shared lies on the mirror
 }
 
 // IsVolume reports whether b has data that outlast its program.

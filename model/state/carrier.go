@@ -25,7 +25,7 @@ func (c Custody) CameFrom(r InstanceSpec) bool { return c.From == r.Node && c.Ca
 func (r InstanceSpec) DataKey() string { return cmp.Or(r.Carrier, r.CustodyKey()) }
 
 // IsReplicable reports whether those data are a server's that can have replicas.
-func (r InstanceSpec) IsReplicable() bool { return r.Replicates || r.Carrier != "" }
+func (r InstanceSpec) IsReplicable() bool { return r.Replicates || r.Server() != "" }
 
 // CarrierIsWith reports whether r has a carrier whose custody is on r's node. A failover takes it away.
 func (s *State) CarrierIsWith(r InstanceSpec) bool { return s.Custody.At(r.Carrier).Node == r.Node }

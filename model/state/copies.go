@@ -83,6 +83,9 @@ func (s *State) filesOf(component string) Copies {
 	all := Copies{{Kind: CopyLive, Node: held.Node, equals: s.Nodes.At(held.Node).Saved[component]}}
 
 	replicas := slices.Clone(s.Replication.At(component).Replicas)
+	if IsMirror(held.Carrier) && held.Node != "" {
+		replicas = slices.Clone(s.Replication.At(held.Carrier).Replicas)
+	}
 	slices.SortStableFunc(replicas, func(a, b Replica) int {
 		return cmp.Or(falseFirst(a.Unproven, b.Unproven), falseFirst(s.Nodes.At(a.Node).Down, s.Nodes.At(b.Node).Down))
 	})

@@ -201,7 +201,8 @@ func MustSave(s *State, r Instance) bool {
 // isRestarted reports whether the successor of obsolete instance r is only a restart of the same program, and so no risk to the data.
 func isRestarted(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool {
-		return succeeds(o, r.InstanceSpec) && o.Spec.Restarted > r.Spec.Restarted && o.Spec.Package == r.Spec.Package && slices.Equal(o.Spec.Command, r.Spec.Command)
+		restarts := o.Spec.Restarted > r.Spec.Restarted || onlyFollowsMirror(r.InstanceSpec, o.InstanceSpec)
+		return succeeds(o, r.InstanceSpec) && restarts && o.Spec.Package == r.Spec.Package && slices.Equal(o.Spec.Command, r.Spec.Command)
 	})
 }
 
@@ -268,6 +269,7 @@ func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	}
 	saver = InstanceSpec{System: r.System, Service: r.Service, Node: holder, Container: r.Container, Spec: r.Spec, Managed: true, Exclusive: true, Copies: r.Copies}
 	saver.Replicates, saver.Carrier = r.Replicates, r.Carrier
+	saver.Mirrored = r.Mirrored
 	saver.Spec.Ports, saver.Spec.Scopes, saver.Spec.Package = nil, nil, ""
 	saver.Spec.Timeline = s.Custody.At(r.CustodyKey()).Timeline
 	_, id, _ := strings.Cut(r.Key, "/")
@@ -349,6 +351,9 @@ func loadable(s *State, r Instance) string {
 	}
 	if why := dependenciesActive(s, r); why != "" && r.Guest != "" {
 		return why // its server has to be there first
+	}
+	if why := carrierActive(s, r); why != "" && r.OnMirror() {
+		return why
 	}
 	return cmp.Or(placeFree(s, r), noOtherHolder(s, r))
 }

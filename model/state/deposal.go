@@ -136,7 +136,7 @@ func (s *State) WithNominee(component, node string) *State {
 // unseat plans the instances of a server and of its databases on a node anew. So nothing waits for that node to stop them.
 func (t *tx) unseat(component, node, why string) {
 	for _, r := range nodeInstances(t.s, node) {
-		if r.Managed && r.DataKey() == component && r.Phase != Lost {
+		if (r.Managed || r.Mirrored) && r.FailoverKey() == component && r.Phase != Lost {
 			r.MayRun = false
 			t.replan(r, why)
 		}

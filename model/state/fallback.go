@@ -103,7 +103,9 @@ func (t *tx) fallBack(c FallBack) Result {
 
 // firstAttempt returns the attempt that replaces a node's custody with a snapshot.
 func firstAttempt(held Custody, node string, snap Snapshot, at time.Time) Attempt {
-	return Attempt{First: snap.Generation, At: at, From: node, OldTimeline: held.Timeline, OldUsed: held.Used}
+	a := Attempt{First: snap.Generation, At: at, From: node, OldTimeline: held.Timeline, OldUsed: held.Used}
+	a.Overwritten = IsMirror(held.Carrier) // the disk ends with its last state, so there is no way back
+	return a
 }
 
 // attempt gives custody to a snapshot, on a new timeline.

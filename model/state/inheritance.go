@@ -42,6 +42,7 @@ func (s *State) hasFilesBesides(component, node string) bool {
 
 // inherit passes each state that depended on a removed node to its best copy. was is that node's last record.
 func (t *tx) inherit(was Node, at time.Time) {
+	t.dropMirrorsOf(was.ID)
 	asked := t.s
 	if t.s.Version >= ApplicationVersion { // all stores choose their moment before any has left
 		asked = new(*t.s)

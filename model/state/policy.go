@@ -47,6 +47,8 @@ type StatePolicy struct {
 	Strict   bool `cbor:"23,keyasint,omitempty" json:",omitempty"`
 	// SecondCopy stands in for Copies and Every, as far as there is room and time to spare: see plan.SecondHolder. Since Version 18.
 	SecondCopy bool `cbor:"64,keyasint,omitempty" json:",omitempty"`
+	// Mirror says that the state lies on its system's mirror. Since Version 19.
+	Mirror bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
 }
 
 // FailsOver reports whether a replica is promoted without a person.

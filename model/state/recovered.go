@@ -38,6 +38,7 @@ const (
 	RuleConstraint   PlacementRule = "constraint"
 	RuleAntiAffinity PlacementRule = "anti_affinity"
 	RuleResources    PlacementRule = "resources"
+	RuleMirror       PlacementRule = "mirror"
 )
 
 // RecoveredState is a component that a generation of KindRecover brings along.

@@ -62,6 +62,8 @@ type Replication struct {
 	Suspects []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume whose data the server has instead: see conversion.go. Since Version 16.
 	Volume string `cbor:"15,keyasint,omitempty" json:",omitempty"`
+	// Since is the log index at which a mirror's disk first served. Since Version 19.
+	Since uint64 `cbor:"70,keyasint,omitempty" json:",omitempty"`
 }
 
 // Replica returns the replica on a node.
@@ -159,7 +161,7 @@ func SwitchoverTo(s *State, r Instance) string {
 	return to
 }
 
-// InstancesAndReplicasOn yields the instances on a node, and the servers of which it keeps a replica. It needs their packages.
+// InstancesAndReplicasOn yields the instances on a node, and those that would fail over to its replicas. It needs their packages.
 func (s *State) InstancesAndReplicasOn(node string) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
 		for _, r := range s.Instances.Refs(node + "/") {
@@ -170,8 +172,13 @@ func (s *State) InstancesAndReplicasOn(node string) iter.Seq[*Instance] {
 		for component, all := range s.Replication.Refs("") {
 			_, here := all.Replica(node)
 			system, service, _ := SplitCustodyKey(component)
-			for r := range s.refsUnder(system + "/" + service + "/") {
-				if (here || all.Primary == node) && r.Replicates && r.Node != node && !yield(r) {
+			prefix := system + "/" + service + "/"
+			if IsMirror(component) {
+				prefix = system + "/"
+			}
+			for r := range s.refsUnder(prefix) {
+				failsOver := (r.Replicates || r.Mirrored) && r.FailoverKey() == component
+				if (here || all.Primary == node) && failsOver && r.Node != node && !yield(r) {
 					return
 				}
 			}

@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 18
+const StateVersion = 19
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -335,6 +335,8 @@ type InstanceSpec struct {
 	Replicates bool `cbor:"52,keyasint,omitempty" json:",omitempty"`
 	// Carrier is the custody key of such a server, if the instance has its data there: see carrier.go. Since Version 10.
 	Carrier string `cbor:"53,keyasint,omitempty" json:",omitempty"`
+	// Mirrored says that the instance is a mirror, lies on it, or works on files that do: see mirror.go. Since Version 19.
+	Mirrored bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,

@@ -36,6 +36,9 @@ const (
 // PostgreSQLServer is a server that Isonomia runs and replicates. It carries services of the type PostgreSQL.
 const PostgreSQLServer = "postgresql"
 
+// Mirror is the disk that carries a model's mirrored states. The parser adds it, and no model may name it.
+const Mirror = "mirror"
+
 // Wrapper is Dysnomia's module for packages that manage themselves. As a type it is short for Dysnomia with that module.
 const Wrapper = "wrapper"
 
@@ -142,6 +145,7 @@ var table = map[string]Type{
 		Settings: []Setting{SubversionPrograms},
 		Outputs:  []Output{{Name: "path", Local: true, Below: "live"}, {Name: "url", Local: true, Below: "live", scheme: "file"}}},
 	Volume:      {Stateful: true, StateDir: true, Owner: true},
+	Mirror:      {Stateful: true, Replicates: true},
 	Echo:        {Owner: true},
 	SystemdUnit: {Any: true, Ports: -1},
 	Package:     {Settings: []Setting{PackageTargetDir}},
@@ -155,8 +159,10 @@ var table = map[string]Type{
 // Runs reports whether services of a type have a program of their own: a run block.
 func Runs(name string) bool { return name == Process || name == Job }
 
-// Names returns the names of all types, sorted.
-func Names() []string { return slices.Sorted(maps.Keys(table)) }
+// Names returns the names of all types that a model may have, sorted.
+func Names() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(table)), func(name string) bool { return name == Mirror })
+}
 
 // Known returns a type by its name, and whether there is one.
 func Known(name string) (Type, bool) { t, ok := table[name]; return t, ok }
@@ -294,6 +300,14 @@ func InstanceSocket(address string, port int) string { return address + "." + st
 
 // StatePath returns where a service's state is, below a node's data directory.
 func StatePath(system, service string) string { return path.Join("state", system, service) }
+
+// MirroredStates is the directory with the states that lie on a mirror, beside the system's other states.
+const MirroredStates = "mirror-disk@mirror/mount/state"
+
+// MirroredStatePath is StatePath for a state that lies on its system's mirror.
+func MirroredStatePath(system, service string) string {
+	return path.Join(StatePath(system, MirroredStates), service)
+}
 
 // escapePath escapes what cannot stand in the path of a URL, as net/url does.
 func escapePath(p string) string {

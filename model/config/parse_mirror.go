@@ -1,0 +1,169 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// A model with mirrored states gets one more service, the disk on which they lie: see state.MirrorService.
+
+// mirrorDecl is what a state block says of the mirror.
+type mirrorDecl struct {
+	at      hcl.Range
+	refused bool // mirror = false
+	strict  bool
+}
+
+// IsMirror reports whether the service is that disk.
+func (s *Service) IsMirror() bool { return s.Type == types.Mirror }
+
+// OnMirror reports whether the service's own state lies on it.
+func (s *Service) OnMirror() bool { return s.State != nil && s.State.Mirror }
+
+func (p *parser) mirror(d *serviceDecl, c content) {
+	before := p.rep.count()
+	d.State.Mirror = p.read.boolOf(c.has("mirror"), false)
+	d.mirror.strict = p.read.boolOf(c.has("strict"), false)
+	if a := c.has("mirror"); a != nil {
+		d.mirror.at = a.nameAt
+		d.mirror.refused = !d.State.Mirror
+	} else if d.mirror.strict && p.rep.count() == before {
+		p.rep.fail(c.has("strict").nameAt, "Add mirror = true. For a server with replicas, write strict beside replicas.",
+			"the state of service %q is strict, and has no mirror for its writes to wait for", d.Name)
+	}
+}
+
+// addMirror puts the states that ask for it on the disk, with all that share a program with them: those could not follow otherwise.
+func (p *parser) addMirror() {
+	var members []*serviceDecl
+	for _, name := range p.serviceNames() {
+		d := p.services[name]
+		if d.OnMirror() && d.State.Replicas > 0 { // a line for a whole project leaves such a server to its replicas
+			d.State.Mirror = false
+		}
+		if d.OnMirror() {
+			members = append(members, d)
+		}
+	}
+	if len(members) == 0 {
+		return
+	}
+	if taken := p.services[state.MirrorService]; taken != nil {
+		p.rep.fail(taken.Range, "Give it another name.", "a model with mirror cannot have a service %q", taken.Name)
+		return
+	}
+	disk := newMirror(members[0].mirror.at)
+	for _, d := range p.sharingFiles(members) {
+		d.Mirrored = true
+		if d.OnMirror() || d.Type == types.Volume || d.State != nil && d.State.Managed {
+			p.putOnMirror(d, disk)
+		}
+	}
+	p.services[disk.Name] = disk
+	p.model.Services = append(p.model.Services, disk.Service)
+	slices.SortFunc(p.model.Services, func(a, b *Service) int { return strings.Compare(a.Name, b.Name) })
+}
+
+func newMirror(at hcl.Range) *serviceDecl {
+	policy := &state.StatePolicy{Managed: true, Replicas: 1, NotAtUpgrade: true, NotOffsite: true}
+	return &serviceDecl{Service: &Service{Name: state.MirrorService, Type: types.Mirror, Instances: 1, State: policy, Mirrored: true, Range: at}}
+}
+
+// sharingFiles returns the given services, and all that must share their node for the sake of files.
+func (p *parser) sharingFiles(members []*serviceDecl) []*serviceDecl {
+	joined := map[string][]string{}
+	for _, name := range p.serviceNames() {
+		for _, used := range p.filesUsedBy(p.services[name]) {
+			joined[name] = append(joined[name], used)
+			joined[used] = append(joined[used], name)
+		}
+	}
+	for i := 0; i < len(members); i++ {
+		for _, name := range joined[members[i].Name] {
+			if d := p.services[name]; !slices.Contains(members, d) {
+				members = append(members, d)
+			}
+		}
+	}
+	return members
+}
+
+// filesUsedBy names the services whose volume, container or local output d uses.
+func (p *parser) filesUsedBy(d *serviceDecl) []string {
+	names := []string{d.Container}
+	for _, b := range d.binds {
+		names = append(names, b.Shared)
+	}
+	target := func(alias string) *Service {
+		if t := p.services[d.DependsOn[alias]]; t != nil {
+			return t.Service
+		}
+		return nil
+	}
+	for _, e := range d.exprs {
+		for _, t := range syntax.Variables(e.expr) {
+			if alias, _, _, ok := LocalOutput(t, target); ok {
+				names = append(names, d.DependsOn[alias])
+			}
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return p.services[name] == nil })
+}
+
+func (p *parser) putOnMirror(d, disk *serviceDecl) {
+	switch {
+	case d.badType:
+		return
+	case d.Replicates() || d.Carried:
+		p.rep.fail(d.Range, "Give the server replicas = 1 instead.", "service %q of type %q cannot be mirrored", d.Name, d.Type)
+	case !types.Of(d.Type).StateDir:
+		p.rep.fail(d.Range, "Run its server from an image, and mirror the volume.", "service %q cannot be mirrored: the data of a %s are no directory of its own", d.Name, d.Type)
+	case d.mirror.refused:
+		p.rep.fail(d.mirror.at, "Mirror all data of a program, or none. For a cache, use a tmpfs.", "%q has mirror = false, but a program uses it together with mirrored data, and could not fail over", d.Name)
+	case !d.State.Managed:
+		p.rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is mirrored, and so must be managed", d.Name)
+	case d.Exclusive != nil && !*d.Exclusive:
+		p.rep.fail(d.exclusiveAt, "Remove exclusive.", "service %q is always exclusive: only one node of a mirror may write", d.Name)
+	case d.OnDemand != nil && d.OnDemand.Stored:
+		p.rep.fail(d.Range, "Remove on_idle.", "the state of service %q is mirrored, and cannot leave its disk while it sleeps", d.Name)
+	}
+	d.State.Mirror = true
+	l := link{relation: "depends_on", alias: located{disk.Name, disk.Range}, target: located{disk.Name, disk.Range}}
+	d.links = append(d.links, l)
+	d.DependsOn = setLink(d.DependsOn, l)
+
+	disk.State.Strict = disk.State.Strict || d.mirror.strict
+	if never := d.State.TakeOver < 0 || disk.State.TakeOver < 0; never {
+		disk.State.TakeOver = -1
+	} else {
+		disk.State.TakeOver = max(disk.State.TakeOver, d.State.TakeOver)
+	}
+}
+
+// WithoutMirror returns the model as if no state had asked for a mirror.
+func (m *Model) WithoutMirror() *Model {
+	plain := *m
+	plain.Services = nil
+	for _, s := range m.Services {
+		if s.IsMirror() {
+			continue
+		}
+		copied := *s
+		copied.Mirrored = false
+		if s.OnMirror() {
+			copied.State = new(*s.State)
+			copied.State.Mirror = false
+			copied.DependsOn = maps.Clone(s.DependsOn)
+			delete(copied.DependsOn, state.MirrorService)
+		}
+		plain.Services = append(plain.Services, &copied)
+	}
+	return &plain
+}

@@ -1,0 +1,94 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// This file has what sets a mirror apart from other servers with replicas.
+
+// mirroredBinds returns the binds of a service whose shared volumes lie on the mirror.
+func mirroredBinds(binds state.Binds) state.Binds {
+	list := binds.List()
+	for i := range list {
+		list[i].Mirrored = list[i].Shared != ""
+	}
+	return state.BindsOf(list)
+}
+
+// cannotMirror returns why a node can have neither side of a mirror; "" if it can, or if s is no mirror.
+func (c *composer) cannotMirror(s *config.Service, id string) string {
+	if !s.IsMirror() {
+		return ""
+	}
+	n := c.in.State.Nodes.At(id)
+	all := c.in.State.Replication.At(c.in.component(s))
+	if _, has := all.Replica(id); has || all.Primary == id {
+		return ""
+	}
+	if n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, types.Mirror) {
+		return "it has no DRBD: install drbd-utils and xfsprogs there, or see isonomia doctor"
+	}
+	size := budget.MirrorSize(c.mirroredBytes())
+	if disk, known := diskOf(n); known && disk.Free < size && !c.in.isThere(s, id) {
+		return fmt.Sprintf("its disk has %d MB free, and the mirror needs %d MB", disk.Free>>20, size>>20)
+	}
+	if s.State == nil { // exclusions asks, without the pins
+		return ""
+	}
+	return c.cannotPair(s, all.Primary, id)
+}
+
+// mirroredBytes returns the size of the mirrored states, as far as their snapshots tell.
+func (c *composer) mirroredBytes() (size int64) {
+	for _, s := range c.services {
+		if s.OnMirror() {
+			newest, _ := c.in.State.NewestOwn(c.in.component(s), anySnapshot)
+			size += newest.Size
+		}
+	}
+	return size
+}
+
+// cannotPair returns why a node must not mount what another has written; "" if it may.
+func (c *composer) cannotPair(s *config.Service, primary, id string) string {
+	from, isMember := c.in.State.Nodes.Get(primary)
+	if !isMember {
+		return ""
+	}
+	n := c.in.State.Nodes.At(id)
+	pins := c.pinnedNodes(s)
+	if pinsBoth := slices.Contains(pins, primary) && slices.Contains(pins, id); from.Server != n.Server && !pinsBoth {
+		return fmt.Sprintf("it is a %s and %s is a %s: a crafted disk could attack a manager's kernel, so a pin must name both", n.Role(), from.Name, from.Role())
+	}
+	return differsInArchitecture(n, from)
+}
+
+// wantedPartner is wanted for a mirror. DRBD joins two nodes, so the old replica goes before the new one is in sync.
+func (x *replicaChoice) wantedPartner() []string {
+	if next := x.nextPrimary(); next != "" {
+		return []string{next}
+	}
+	if good := x.filled(x.now.Nodes()); len(good) > 0 {
+		return good[:1]
+	}
+	members := slices.DeleteFunc(x.now.Nodes(), func(id string) bool { return !x.in.State.IsMember(id) })
+	return members[:min(len(members), 1)]
+}
+
+// tellNoPartner refuses a new mirror that would have one node. A shortage that the deployment does not cause must not block it.
+func (x *replicaChoice) tellNoPartner() {
+	if isDeployed := x.in.State.PolicyOf(x.in.component(x.server)).Replicas > 0; isDeployed || x.in.Adapt {
+		x.warn("no node can take the mirror now (%s)", x.describeObstacles())
+		return
+	}
+	d := config.Problem(x.server.Range, fmt.Sprintf("the data on %s are to be mirrored, and no second node can have them", x.info[x.now.Primary].Name),
+		"Mend that, add a node, or remove mirror.")
+	d.Detail = x.describeObstacles() + "."
+	x.diags = append(x.diags, d)
+}

@@ -1,0 +1,170 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// The rules of replicas say which node has a mirror, and for whom its writes wait. This file says what a node does with its copy.
+
+// DiskState says how far a node can rely on its copy of a mirror, by the copy's own word.
+type DiskState int
+
+// Disk states.
+const (
+	NoDisk      DiskState = iota
+	DiskDown              // the kernel does not have it, as after a boot
+	DiskFailed            // a read or a write has failed
+	DiskPartial           // a resynchronisation has begun, and not ended
+	DiskWhole             // it has a file system, which may lack what the primary has written without it
+	DiskCurrent           // it has been up, and without a fault, since it was in sync
+)
+
+// LinkState says how far two copies are joined. Each includes the ones before.
+type LinkState int
+
+// Link states.
+const (
+	Unlinked   LinkState = iota
+	LinkSeeks            // it connects by itself when it can
+	LinkUp               // the other side has a disk, which gets each write
+	LinkInSync           // both have the same data
+)
+
+// MirrorNotes are what a node keeps beside its copy.
+type MirrorNotes struct {
+	Lineage string `json:"lineage,omitempty"` // see state.Replication; "" before the disk's first start
+	Partner string `json:"partner,omitempty"` // the id of the node with which it was last connected
+	// Rule is the newest that the node has obeyed. After a boot its State may be an older one.
+	Rule state.CommitRule `json:"rule"`
+	// Ahead says that this copy has taken writes for a primary that had lost its own disk.
+	Ahead bool `json:"ahead,omitempty"`
+}
+
+// MirrorCopy is what a node observes of its side of a mirror.
+type MirrorCopy struct {
+	MirrorNotes
+	Disk    DiskState
+	Link    LinkState
+	Primary bool // it takes writes, or holds them
+}
+
+// MirrorStep is the next thing that a node does with its copy.
+type MirrorStep string
+
+// Steps.
+const (
+	MirrorRest     MirrorStep = "rest"
+	MirrorLead     MirrorStep = "lead"     // obey WritesAlone, and then propose MirrorMarks
+	MirrorUnlink   MirrorStep = "unlink"   // disconnect from a node that is no replica any more
+	MirrorAbandon  MirrorStep = "abandon"  // end the programs, fail the writes that are held, and go down
+	MirrorPromote  MirrorStep = "promote"  // disconnect, and then propose Promotion
+	MirrorDecline  MirrorStep = "decline"  // say that only a person may promote this copy
+	MirrorWithdraw MirrorStep = "withdraw" // propose Async
+	MirrorFollow   MirrorStep = "follow"   // get the primary's offer, propose Async, and then connect
+	MirrorDown     MirrorStep = "down"
+	MirrorSalvage  MirrorStep = "salvage" // save the states on it as strays, and then delete it
+	MirrorDelete   MirrorStep = "delete"
+)
+
+// NextForMirror returns what a node does with its copy now.
+func NextForMirror(s *state.State, component, self string, own MirrorCopy) MirrorStep {
+	all, exists := s.Replication.Get(component)
+	_, named := all.Replica(self)
+	server, _ := ReplicatedServer(s, component)
+	isBeingMade := !exists && own.Lineage == "" && server.Node == self
+	isForeign := own.Disk != NoDisk && (!exists || own.Lineage != all.Lineage())
+	switch {
+	case state.CommitRuleOf(s, component, self).OlderThan(own.Rule), isBeingMade:
+		return MirrorRest
+	case all.Primary == self && own.Link != Unlinked && !slices.Contains(all.Nodes(), own.Partner):
+		return MirrorUnlink
+	case all.Primary == self:
+		return MirrorLead
+	case own.Primary:
+		return MirrorAbandon
+	case own.Disk > DiskDown && (isForeign || !named):
+		return MirrorDown
+	case isForeign:
+		return MirrorSalvage
+	case named:
+		return nextAsReplica(s, component, self, own)
+	case own.Disk == NoDisk || !isDispensable(s, component):
+		return MirrorRest
+	case own.Ahead:
+		return MirrorSalvage
+	}
+	return MirrorDelete
+}
+
+func nextAsReplica(s *state.State, component, self string, own MirrorCopy) MirrorStep {
+	all := s.Replication.At(component)
+	me, _ := all.Replica(self)
+	_, _, due := Promotion(s, component, self)
+	isRuined := own.Disk == NoDisk || own.Disk == DiskFailed
+	primaryServes := !s.Nodes.At(all.Primary).Down && !all.Promoting && all.Failure == ""
+	switch {
+	case isRuined && (me.Status != state.Async || me.Whole):
+		return MirrorWithdraw
+	case own.Disk == DiskFailed:
+		return MirrorDown
+	case due && (own.Disk == DiskCurrent || all.Behind):
+		return MirrorPromote
+	case due: // its disk may have failed before it went down, and DRBD then lets the primary write alone
+		return MirrorDecline
+	case own.Link < LinkUp && primaryServes:
+		return MirrorFollow
+	}
+	return MirrorRest
+}
+
+// isDispensable reports whether a former replica's copy could be of no use if the primary died now.
+func isDispensable(s *state.State, component string) bool {
+	heir := state.Heir(s, component)
+	return len(s.Carried(component)) == 0 || heir.Status == state.Sync && !s.Nodes.At(heir.Node).Down
+}
+
+// WritesAlone reports whether a node may complete writes to a mirror that no other node has. During a promotion no program runs,
+// and the file system must be able to recover.
+func WritesAlone(s *state.State, component, self string) bool {
+	rule := state.CommitRuleOf(s, component, self)
+	all := s.Replication.At(component)
+	return len(rule.Nodes) == 0 && (!rule.Blocked || all.Promoting && all.Primary == self)
+}
+
+// MirrorMarks is ReplicaMarks for a mirror. own must have been observed after the rule of s was stored and took effect.
+// stream has only Stalled: how long the pair has not been in sync.
+func MirrorMarks(s *state.State, component, self string, own MirrorCopy, stream Stream, soleVoter bool) []state.MarkReplica {
+	if !own.Primary || own.Disk != DiskCurrent { // a fault of the primary must not cost it its successor
+		return nil
+	}
+	streams := map[string]Stream{}
+	for _, replica := range s.Replication.At(component).Replicas {
+		switch {
+		case replica.Node == own.Partner && own.Link == LinkInSync:
+			streams[replica.Node] = Stream{Near: true, CaughtUp: replica.Revision}
+		case replica.Node == own.Partner && own.Link == LinkSeeks:
+			streams[replica.Node] = stream
+		default: // waiting would not help
+			streams[replica.Node] = Stream{Stalled: ReplicaTimeout}
+		}
+	}
+	return ReplicaMarks(s, component, self, streams, soleVoter)
+}
+
+// IsMirrorSpent reports whether a mirror is not deployed, and all states have left it.
+func IsMirrorSpent(s *state.State, component string) bool {
+	system, service, _ := state.SplitCustodyKey(component)
+	return len(s.ServiceInstances(system, service))+len(s.Carried(component)) == 0
+}
+
+// OutlivesAgent reports whether a service needs no keeper to end it with its lease: once replaced, it can acknowledge no write.
+func OutlivesAgent(s *state.State, leaseKey string) bool {
+	system, service := state.SplitLeaseKey(leaseKey)
+	isUnmirrored := func(r state.Instance) bool { return !r.Mirrored }
+	if all := s.ServiceInstances(system, service); len(all) > 0 && !slices.ContainsFunc(all, isUnmirrored) {
+		service = state.MirrorService
+	}
+	return s.Policy(system, service).FailsOver()
+}
