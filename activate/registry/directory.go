@@ -25,6 +25,9 @@ func (d Directory) Present(in activate.Instance) (bool, error) {
 // Observe returns the active instances whose states are live. After an interrupted Stop, the caller must start or stop the state again.
 func (d Directory) Observe(context.Context) ([]activate.Running, error) {
 	return d.Running(func(e Entry) (bool, error) {
+		if statedir.Place(e.StateDir).IsAway() {
+			return false, nil
+		}
 		_, live, err := statedir.Place(e.StateDir).Find()
 		return live, err
 	})

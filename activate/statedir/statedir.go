@@ -55,6 +55,12 @@ func (p Place) Find() (dir string, live bool, err error) {
 	return "", false, nil
 }
 
+// IsAway reports whether the place is on a mirror that is not mounted. A file then stands in for the directory above it.
+func (p Place) IsAway() bool {
+	_, err := os.Lstat(string(p))
+	return errors.Is(err, unix.ENOTDIR)
+}
+
 // LeftByProcess reports whether the place is owned by a service, which could put links there for the agent to follow.
 // If so, it also returns an error unless the place is empty.
 func (p Place) LeftByProcess() (bool, error) {
@@ -146,8 +152,8 @@ func (p Place) move(from, to string) error {
 // Close makes the state unreachable, and then waits until no process has files of it open. If ctx or patience ends
 // first, the error is an *InUseError; the state stays unreachable.
 func (p Place) Close(ctx context.Context, patience time.Duration) error {
-	if left, _ := p.LeftByProcess(); left {
-		return nil // it was never opened
+	if left, _ := p.LeftByProcess(); left || p.IsAway() {
+		return nil // it was never opened, or is out of reach
 	}
 	dir, live, err := p.Find()
 	if err != nil || dir == "" {

@@ -50,6 +50,9 @@ func (a *Agent) StopAll(ctx context.Context) error {
 
 // stopAll calls stopped after each round of stops.
 func (a *Agent) stopAll(ctx context.Context, stopped func(context.Context, []state.Instance)) error {
+	guarded, endGuard := context.WithCancel(context.WithoutCancel(ctx))
+	defer endGuard()
+	a.Replication.GuardShutdown(guarded)
 	s := a.cfg.Replica.State()
 	var left []state.Instance
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {

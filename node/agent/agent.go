@@ -98,6 +98,8 @@ type Config struct {
 	Tally func(context.Context, health.TallyQuery) health.Tallies
 	// TallyAll is Tally, and reports whether all nodes have answered. Optional.
 	TallyAll func(context.Context, health.TallyQuery) (health.Tallies, bool)
+	// MeshAddresses returns those of another node.
+	MeshAddresses func(node string) []string
 	// Probe makes one round trip to another node. Without it, State alone says which nodes are up.
 	Probe func(ctx context.Context, node string) error
 

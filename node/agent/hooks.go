@@ -23,6 +23,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"check rights", a.instances.checkRights},
 		{"park files of its user id", a.instances.parkFormer},
 		{"unpack image", a.instances.unpackImage},
+		{"prepare mirror", a.prepareMirror},
 		{"check", a.instances.check},
 		{"check database", a.instances.checkDatabase},
 		{"check server", a.instances.checkArrival},
@@ -39,6 +40,7 @@ func (a *Agent) startHooks() []hook {
 	return []hook{
 		{"await address", a.instances.awaitHost},
 		{"await promise", a.awaitPromise},
+		{"await mirror", a.instances.awaitMirror},
 		{"finish restore", a.instances.finishRestore},
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},

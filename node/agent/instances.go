@@ -104,7 +104,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	in.Spec.ServicesOnly = s.ServicesOnly(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
-	if in.Carried = r.Carrier != ""; r.Replicates {
+	if in.Carried = r.Server() != ""; r.Replicates {
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
 		in.Commits.Blocked = in.Commits.Blocked || s.ConversionSource(r) != "" // its copy may yet be thrown away
 	}
@@ -184,7 +184,7 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 	if err != nil {
 		return err
 	}
-	if _, files := m.Module.(activate.FileState); files && !types.Runs(r.Spec.Type) {
+	if _, files := m.Module.(activate.FileState); files && !types.Runs(r.Spec.Type) && !r.OnMirror() {
 		if _, err := statedir.Place(i.dir.stateOf(r.InstanceSpec)).LeftByProcess(); err != nil {
 			return err
 		}

@@ -196,7 +196,7 @@ func (a *Agent) watchLapses(ctx context.Context) {
 			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() && meantToRun {
 				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
 			}
-			due := a.instances.othersWrite(*r) && r.Carrier == "" || reconcile.FailsOver(s, *r) && time.Since(over[key]) >= lapsePatience
+			due := a.instances.othersWrite(*r) && r.Carrier == "" && !reconcile.FailsOver(s, *r) || reconcile.FailsOver(s, *r) && time.Since(over[key]) >= lapsePatience
 			if due && a.own.runs(key) && a.own.reserve(key, reconcile.StepKill) {
 				stops.Go(func() { a.stopUnleased(ctx, s, *r) })
 			}
@@ -209,6 +209,13 @@ func (a *Agent) watchLapses(ctx context.Context) {
 func (a *Agent) stopUnleased(ctx context.Context, s *state.State, r state.InstanceSpec) {
 	defer a.wake()
 	defer a.release(r.Key)
+	if r.IsMirror() {
+		if err := a.Replication.Abandon(ctx, r.System, "its lease is over"); err != nil {
+			a.cfg.Log.Warn("closing a mirror for lack of a lease", "system", r.System, "err", err)
+			wait.For(ctx, stopRetry)
+			return
+		}
+	}
 	if err := a.instances.stop(ctx, unwanted(a.instances.of(s, r, s.Instances.At(r.Key).Claim))); err != nil {
 		a.cfg.Log.Warn("stopping for lack of a lease", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)

@@ -22,9 +22,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/redis"
+	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/sqlite"
 	"github.com/isonomia-mesh/isonomia/activate/subversion"
 	"github.com/isonomia-mesh/isonomia/activate/systemd"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -80,6 +82,9 @@ var moduleTypes = []struct {
 	{typ: installed.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module {
 		return installed.New(dir, filepath.Join(dir, "..", "..", "installed"))
 	}},
+	{typ: types.Mirror, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module {
+		return mirrorModule{registry.Open(dir)}
+	}, available: drbd.Installed},
 	{typ: mysql.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return mysql.New(dir) }, available: mysql.Available, polled: true},
 	{typ: pgserver.Type, open: func(dir string, k *keeper.Client, log *slog.Logger) activate.Module { return pgserver.New(dir, k, log) }, available: pgserver.Available, underKeeper: true},
 	{typ: postgresql.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return postgresql.New(dir) }, available: postgresql.Available, polled: true},

@@ -20,6 +20,9 @@ func TestEveryTypeHasAModule(t *testing.T) {
 	t.Parallel()
 	var known []string
 	for _, m := range openModules(paths(t.TempDir()), nil, nil, nil) {
+		if m.typ == types.Mirror { // no model names it
+			continue
+		}
 		known = append(known, m.typ)
 		if _, ok := m.Module.(activate.Stateful); !ok && types.Of(m.typ).Stateful {
 			t.Errorf("%s has managed state, and its module knows none", m.typ)

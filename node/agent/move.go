@@ -32,7 +32,7 @@ const (
 // pause and is ignored, unless the disk is full.
 func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) error {
 	c, ok := s.Custody.Get(r.CustodyKey())
-	if from, up := s.Nodes.Get(c.Node); !ok || !r.Managed || c.Node == a.cfg.Node || !up || from.Down {
+	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node || !up || from.Down {
 		return nil
 	}
 	if r.Replicates {
@@ -110,6 +110,10 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 
 // save stops an instance whose state moves and saves it.
 func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
+	if r.IsMirror() {
+		a.handOverMirror(ctx, s, r)
+		return
+	}
 	began := time.Now()
 	defer a.drain(ctx, r)()
 	err := a.instances.stopPatiently(ctx, s, r)

@@ -29,13 +29,14 @@ func (a *Agent) promised() map[string]bool {
 	p, all := &a.promises, map[string]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.held) == 0 {
-		return nil
-	}
+
 	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 		all[component] = true
 		for _, node := range nodes {
 			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[promise{component, node}]
+		}
+		if system, _, _ := state.SplitCustodyKey(component); state.IsMirror(component) && a.Replication.Paired(system) {
+			all[component] = true
 		}
 	}
 	return all

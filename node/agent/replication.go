@@ -39,6 +39,7 @@ func (a *Agent) newReplication() *replication.Manager {
 			return err
 		},
 		BeforeSwitchover: a.archiveBeforeSwitchover,
+		Mirror:           a.mirrorConfig(),
 	})
 }
 
@@ -129,7 +130,7 @@ func (i *instances) startPrimary(ctx context.Context, r state.InstanceSpec, in a
 
 // stopStandby ends the standby on data that are about to be saved or replaced.
 func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error {
-	if !r.Replicates {
+	if !r.Replicates || r.IsMirror() {
 		return nil
 	}
 	return i.asPrimary(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })

@@ -26,6 +26,9 @@ func (p paths) stateOf(r state.InstanceSpec) string {
 	if types.Of(r.Spec.Type).Replicates {
 		return p.state(r.System, r.Service+serverMark+r.Spec.Type)
 	}
+	if r.OnMirror() {
+		return filepath.Join(string(p), types.MirroredStatePath(r.System, r.Service))
+	}
 	return p.state(r.System, r.Service)
 }
 

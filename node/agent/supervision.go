@@ -52,7 +52,7 @@ func (i *instances) healthOf(r *state.InstanceSpec) *state.HealthSpec {
 		return plan.ImageHealth(r.Spec, i.imageChecks.of(i.cfg.Packages, r.Spec.Package))
 	case h != nil && !h.Inherits():
 		return h
-	case r.Replicates: // its module knows how to ask, and how long that may take
+	case r.Replicates && !r.IsMirror(): // its module knows how to ask, and how long that may take
 		return &state.HealthSpec{Interval: types.HealthInterval}
 	}
 	return nil

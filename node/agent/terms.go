@@ -36,7 +36,7 @@ func extensions(s *state.State, self string, all reconcile.Permits) keeper.Exten
 	out := make(keeper.Extensions, len(all))
 	for key, p := range all {
 		term, revoked := all.Term(s, self, key)
-		e := keeper.Extension{Revoked: revoked, Unlimited: cmp.Or(term, p.Term) == state.Unlimited || s.Policy(state.SplitLeaseKey(key)).FailsOver()}
+		e := keeper.Extension{Revoked: revoked, Unlimited: cmp.Or(term, p.Term) == state.Unlimited || reconcile.OutlivesAgent(s, key)}
 		if !e.Unlimited {
 			e.Stop, e.Kill = reconcile.Extension(cmp.Or(term, p.Term), graceOf(s, key))
 		}

@@ -8,8 +8,10 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // NoteSuffix ends the name of a file that marks a volume as new: see activate/internal/firststart.
@@ -23,7 +25,11 @@ func (d StateDir) Holder(v state.Bind) StateDir {
 	if v.Shared == "" {
 		return d
 	}
-	return StateDir(filepath.Join(filepath.Dir(string(d)), v.Shared))
+	states := strings.TrimSuffix(filepath.Dir(string(d)), types.MirroredStates)
+	if v.Mirrored {
+		states = filepath.Join(states, types.MirroredStates)
+	}
+	return StateDir(filepath.Join(states, v.Shared))
 }
 
 // Notes returns the directory for notes about first starts, which is in no snapshot.

@@ -18,14 +18,13 @@ type holdup struct {
 }
 
 // noteHoldup takes the transient error of a pass.
-func (r *replica) noteHoldup(s *state.State, err error) {
-	if r.cfg.Offline() || !reconcile.ShouldCatchUp(s, r.component, r.cfg.Node) {
-		r.trouble.holdup = holdup{}
+func (l *loop) noteHoldup(h *holdup, s *state.State, err error) {
+	if l.cfg.Offline() || !reconcile.ShouldCatchUp(s, l.component, l.cfg.Node) {
+		*h = holdup{}
 		return
 	}
-	h := &r.trouble.holdup
 	h.since = cmp.Or(h.since, time.Now())
 	if time.Since(h.since) > holdupPatience {
-		h.problem = r.complaint(h.problem, err)
+		h.problem = l.complaint(h.problem, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -19,6 +20,9 @@ const comparePause = 250 * time.Millisecond
 
 // BeforeStart settles on which history a primary goes on. It fails if a replica has more than the data here. The caller holds Exclude.
 func (m *Manager) BeforeStart(ctx context.Context, component string, in activate.Instance) error {
+	if state.IsMirror(component) {
+		return m.mirror(component).open(ctx, budget.MirrorSize(0))
+	}
 	s := m.cfg.Cluster.State()
 	all := s.Replication.At(component)
 	role, err := m.member(component).Role()
@@ -35,7 +39,7 @@ func (m *Manager) BeforeStart(ctx context.Context, component string, in activate
 	if err != nil || role != engine.Primary || server.Runs() {
 		return err
 	}
-	unchecked, err := m.compare(ctx, component, server)
+	unchecked, err := m.compare(ctx, component, server.Inspect)
 	if err != nil || unchecked == 0 && !all.Promoting { // an heir that has failed may have begun the next timeline
 		return err
 	}
@@ -43,11 +47,11 @@ func (m *Manager) BeforeStart(ctx context.Context, component string, in activate
 }
 
 // compare returns when the stopped primary may open: with its timeline, if it has to leave that unchecked.
-func (m *Manager) compare(ctx context.Context, component string, server engine.Server) (unchecked uint32, _ error) {
+func (m *Manager) compare(ctx context.Context, component string, inspect func(context.Context) (state.ServerCopy, error)) (unchecked uint32, _ error) {
 	if len(m.cfg.Cluster.State().Replication.At(component).Replicas) == 0 {
 		return 0, nil
 	}
-	own, err := server.Inspect(ctx)
+	own, err := inspect(ctx)
 	if err != nil {
 		return 0, ctx.Err() // the start says what is wrong with the data
 	}
@@ -59,7 +63,7 @@ func (m *Manager) compare(ctx context.Context, component string, server engine.S
 		}
 		copies := m.Survey(ctx, component, toCompare(s, all, own), requestTimeout)
 		switch opening, ahead := reconcile.DecideOpening(s, component, own, copies, time.Since(began)); {
-		case opening == reconcile.Open:
+		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a replica that has more saves it
 			return 0, nil
 		case opening == reconcile.OpenUnchecked:
 			m.emit(api.EventReplica, component, "after its crash it opens on a new timeline, because no replica in sync answers")

@@ -42,7 +42,7 @@ func (p *primary) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer p.disconnect()
-	p.tasks.Go(func() { p.watch(ctx) })
+	p.tasks.Go(func() { p.watch(ctx, p.vitals, &p.falters) })
 	for complaint := ""; ctx.Err() == nil; {
 		s := p.cfg.Cluster.State()
 		all := s.Replication.At(p.component)

@@ -30,6 +30,12 @@ const (
 	askCopy       questionKind = "copy"       // how far do the node's data go? Managers may ask that, too.
 )
 
+// The primary of a mirror asks its replica these.
+const (
+	askReserve questionKind = "reserve" // make the copy so large
+	askRetire  questionKind = "retire"  // delete it: all states have left
+)
+
 // Call passes between the node of a primary and those of its replicas.
 var Call = rpc.Call[Question, Answer]{Pattern: "POST /replication", From: rpc.Concerned}
 
@@ -40,6 +46,7 @@ type Question struct {
 	Detached  bool            `json:"detached,omitempty"` // the replica has no connection
 	Lineage   string          `json:"lineage,omitempty"`
 	Shutdown  engine.Position `json:"shutdown,omitempty"`
+	Size      int64           `json:"size,omitempty"`
 }
 
 // Answer has the field that a Question asks for.
@@ -48,6 +55,7 @@ type Answer struct {
 	Size       int64            `json:"size,omitempty"`
 	Checkpoint engine.Position  `json:"checkpoint,omitempty"`
 	Copy       state.ServerCopy `json:"copy,omitzero"`
+	Mirror     MirrorOffer      `json:"mirror,omitzero"`
 }
 
 func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
@@ -63,8 +71,11 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 		primary, replica = replica, primary
 	}
 	all, exists := s.Replication.Get(q.Component)
-	if _, named := all.Replica(from); q.Kind == askCopy && exists && m.module(q.Component) != nil && (named || from == all.Primary || s.Nodes.At(from).Server) {
+	if _, named := all.Replica(from); q.Kind == askCopy && exists && (m.module(q.Component) != nil || state.IsMirror(q.Component)) && (named || from == all.Primary || s.Nodes.At(from).Server) {
 		return m.inspect(ctx, q.Component)
+	}
+	if exists && state.IsMirror(q.Component) {
+		return m.mirror(q.Component).answer(ctx, from, q)
 	}
 	if _, named := all.Replica(replica); !named || all.Primary != primary || m.module(q.Component) == nil {
 		return a, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has no replica of %.200q on %s", s.NodeName(replica), q.Component, s.NodeName(primary))}

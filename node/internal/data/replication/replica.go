@@ -106,7 +106,7 @@ func (r *replica) pass(ctx context.Context) (over bool) {
 		return false
 	case errors.As(err, &transient{}):
 		r.cfg.Log.Debug("keeping a replica", "server", r.component, "err", err)
-		r.noteHoldup(s, err)
+		r.noteHoldup(&r.trouble.holdup, s, err)
 	case err != nil:
 		r.problem = r.complaint(r.problem, err)
 	}
@@ -115,20 +115,23 @@ func (r *replica) pass(ctx context.Context) (over bool) {
 }
 
 // complaint keeps the first words for a problem. Figures in later ones would cost a log entry each.
-func (r *replica) complaint(was string, err error) string {
+func (l *loop) complaint(was string, err error) string {
 	text := fmt.Sprintf("%.500s", strings.ToValidUTF8(err.Error(), "?"))
 	if topic, _, _ := strings.Cut(text, ":"); strings.HasPrefix(was, topic) {
 		return was
 	}
-	r.cfg.Log.Warn("keeping a replica", "server", r.component, "err", err)
+	l.cfg.Log.Warn("keeping a replica", "server", l.component, "err", err)
 	return text
 }
 
 func (r *replica) report(ctx context.Context) {
-	me, named := r.cfg.Cluster.State().Replication.At(r.component).Replica(r.cfg.Node)
-	problem := cmp.Or(r.problem, r.trouble.holdup.problem)
-	if named && (me.Port != r.port || me.Problem != problem) && !r.cfg.Offline() {
-		_ = r.propose(ctx, state.ReportReplica{Component: r.component, Node: r.cfg.Node, Port: r.port, Problem: problem}) // each pass tries
+	r.reportReplica(ctx, r.port, cmp.Or(r.problem, r.trouble.holdup.problem))
+}
+
+func (l *loop) reportReplica(ctx context.Context, port int, problem string) {
+	me, named := l.cfg.Cluster.State().Replication.At(l.component).Replica(l.cfg.Node)
+	if named && (me.Port != port || me.Problem != problem) && !l.cfg.Offline() {
+		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // each pass tries
 	}
 }
 

@@ -64,6 +64,8 @@ type Config struct {
 	Entrust func(_ context.Context, component string) error
 	// BeforeSwitchover is called on the primary's node while it still serves.
 	BeforeSwitchover func(context.Context, state.Instance)
+
+	Mirror MirrorConfig
 }
 
 // Worth says what data may have that are about to be replaced.
@@ -92,12 +94,14 @@ type Manager struct {
 	mu        sync.Mutex // guards the maps, and what the loops say it does
 	primaries map[string]*primary
 	replicas  map[string]*replica
+	mirrors   map[string]*mirror
 }
 
 // New returns a Manager that does nothing before Run.
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, syncDir: durable.SyncDir, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
 	m.ask = m.askPeer
+	m.mirrors = map[string]*mirror{}
 	return m
 }
 
@@ -156,8 +160,10 @@ func (m *Manager) Run(ctx context.Context) {
 	defer stop()
 	var loops sync.WaitGroup
 	defer loops.Wait()
+	m.mirrorsOnDisk()
 	for left := m.standbys(ctx); ctx.Err() == nil; left = nil {
 		m.arrange(ctx, &loops, left)
+		m.arrangeMirrors(ctx, &loops)
 		wait.Until(ctx, time.Time{}, changed, m.ended)
 	}
 }
@@ -217,11 +223,18 @@ func (m *Manager) StopStandby(ctx context.Context, component string) error {
 	return m.module(component).StopStandby(ctx, m.bare(component))
 }
 
-// StopAll shuts down all standbys, after Run. One that fails to do so ends with the keeper.
+// StopAll shuts down all standbys and mirrors, after Run. A standby that fails to do so ends with the keeper.
 func (m *Manager) StopAll(ctx context.Context) {
 	var stops sync.WaitGroup
 	for _, component := range m.standbys(ctx) {
 		stops.Go(func() { _ = m.StopStandby(ctx, component) })
+	}
+	for _, x := range m.mirrorsOnDisk() {
+		stops.Go(func() {
+			if err := x.shutDown(ctx); err != nil {
+				m.cfg.Log.Warn("taking a mirror down", "system", x.system, "err", err)
+			}
+		})
 	}
 	stops.Wait()
 }

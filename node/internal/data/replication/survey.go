@@ -31,7 +31,13 @@ func (m *Manager) Survey(ctx context.Context, component string, nodes []string, 
 
 // inspect fails only if it has run out of time.
 func (m *Manager) inspect(ctx context.Context, component string) (Answer, error) {
-	c, err := m.member(component).Inspect(ctx)
+	var c state.ServerCopy
+	var err error
+	if state.IsMirror(component) {
+		c, err = m.mirror(component).inspect(ctx)
+	} else {
+		c, err = m.member(component).Inspect(ctx)
+	}
 	if err != nil {
 		c = state.ServerCopy{Fault: fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))}
 	}

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,7 +24,7 @@ const (
 )
 
 // watch tells the log when the primary has failed, and when it serves again. It needs no disk for that.
-func (p *primary) watch(ctx context.Context) {
+func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Instance) state.Vitals, falters *atomic.Bool) {
 	ticker := time.NewTicker(beat)
 	defer ticker.Stop()
 	var pulse reconcile.Pulse
@@ -39,15 +40,15 @@ func (p *primary) watch(ctx context.Context) {
 		case <-ticker.C:
 			beats++
 		}
-		s := p.cfg.Cluster.State()
-		all := s.Replication.At(p.component)
-		r, watched := reconcile.WatchedPrimary(s, p.component, p.cfg.Node)
+		s := l.cfg.Cluster.State()
+		all := s.Replication.At(l.component)
+		r, watched := reconcile.WatchedPrimary(s, l.component, l.cfg.Node)
 		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "")
 		// A disk that fails may also be why the node seems offline, or why a start does not end.
-		excused := (p.cfg.Offline() || p.cfg.Starts(r.Key)) && !p.cfg.Sick()
+		excused := (l.cfg.Offline() || l.cfg.Starts(r.Key)) && !l.cfg.Sick()
 		switch {
-		case !watched || !matters || p.cfg.Booting() || excused:
-			p.falters.Store(false)
+		case !watched || !matters || l.cfg.Booting() || excused:
+			falters.Store(false)
 			beats = 0
 			continue
 		case seen != nil:
@@ -61,18 +62,18 @@ func (p *primary) watch(ctx context.Context) {
 		case look == nil && (pulse.Ails() || beats >= calmBeats):
 			result := make(chan state.Vitals, 1)
 			look = result
-			go func() { result <- p.vitals(ctx, r) }() // a disk may hold it for ever
+			go func() { result <- vitals(ctx, r) }() // a disk may hold it for ever
 		}
-		p.falters.Store(pulse.Falters())
-		switch failure := pulse.Failure(s.PolicyOf(p.component)); {
+		falters.Store(pulse.Falters())
+		switch failure := pulse.Failure(s.PolicyOf(l.component)); {
 		case failure != "" && all.Failure == "" && time.Since(failedAt) > reportPause:
 			failedAt = time.Now()
-			err := p.reportPrimary(ctx, s, state.ReportPrimary{Component: p.component, Cause: state.PrimaryFaulty, Failure: failure})
+			err := l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component, Cause: state.PrimaryFaulty, Failure: failure})
 			if refused := new(state.ResultError); errors.As(err, &refused) {
 				return // it has been replaced
 			}
 		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
-			_ = p.reportPrimary(ctx, s, state.ReportPrimary{Component: p.component}) // each look tries
+			_ = l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component}) // each look tries
 		}
 	}
 }
@@ -86,12 +87,14 @@ func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 	}
 	v := p.member(p.component).Vitals(ctx)
 	// A server may wait for its disk where it reports no wait, or seem to wait for a lock. This sync then hangs too.
-	if seemsWell := v == (state.Vitals{}); seemsWell && p.cfg.Sick() {
-		if err := p.syncDir(p.cfg.StateDir(p.component)); errors.Is(err, syscall.EIO) {
-			v.Fault = "its disk fails"
-		}
+	if seemsWell := v == (state.Vitals{}); seemsWell && p.diskFails() {
+		v.Fault = "its disk fails"
 	}
 	return v
+}
+
+func (l *loop) diskFails() bool {
+	return l.cfg.Sick() && errors.Is(l.syncDir(l.cfg.StateDir(l.component)), syscall.EIO)
 }
 
 // reportPrimary does not wait for the local State, which a failing disk holds up.

@@ -22,7 +22,8 @@ func TestWatchReportsWhatLasts(t *testing.T) {
 		s.Sync("n2")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go (&primary{loop: s.n1.manager.newLoop(s.component)}).watch(ctx)
+		p := &primary{loop: s.n1.manager.newLoop(s.component)}
+		go p.watch(ctx, p.vitals, &p.falters)
 		for _, step := range []struct {
 			fault string
 			lasts time.Duration
@@ -55,7 +56,8 @@ func TestWatchTriesASickDiskItself(t *testing.T) {
 			s.Sync("n2")
 			s.n1.manager.cfg.Sick = func() bool { return true }
 			s.n1.manager.syncDir = func(string) error { wait.For(t.Context(), c.takes); return c.err }
-			go (&primary{loop: s.n1.manager.newLoop(s.component)}).watch(t.Context())
+			p := &primary{loop: s.n1.manager.newLoop(s.component)}
+			go p.watch(t.Context(), p.vitals, &p.falters)
 			time.Sleep(30 * time.Second)
 			if got := s.n1.State().Replication.At(s.component).Failure; got != c.want {
 				t.Errorf("%s: the failure is %q", name, got)

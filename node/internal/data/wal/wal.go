@@ -105,7 +105,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for {
 		var again <-chan time.Time
 		for component, all := range m.cfg.Cluster.State().Replication.All() {
-			if _, replica := all.Replica(m.cfg.Node); !replica && all.Primary != m.cfg.Node {
+			if _, replica := all.Replica(m.cfg.Node); !replica && all.Primary != m.cfg.Node || state.IsMirror(component) {
 				continue
 			}
 			again = time.After(turnEvery)

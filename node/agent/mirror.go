@@ -1,0 +1,122 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+)
+
+// killPatience is the keeper's time to send its signals. A process whose writes are held ends only after they are released.
+const killPatience = time.Second
+
+// mirrorModule only keeps the marks of instances. Their disk belongs to package replication, and stays mounted after a stop.
+type mirrorModule struct{ *registry.Registry }
+
+func (mirrorModule) Prepare(context.Context, activate.Instance) error { return nil }
+
+func (m mirrorModule) Start(_ context.Context, in activate.Instance) error { return m.Activate(in) }
+
+func (m mirrorModule) Stop(_ context.Context, in activate.Instance) error {
+	if own, err := m.Owns(in); err != nil || !own {
+		return err
+	}
+	return m.Forget(in)
+}
+
+func (m mirrorModule) Observe(context.Context) ([]activate.Running, error) {
+	return m.Running(func(e registry.Entry) (bool, error) {
+		states, err := os.Stat(filepath.Join(filepath.Dir(e.StateDir), types.MirroredStates))
+		return err == nil && states.IsDir(), nil
+	})
+}
+
+func (a *Agent) mirrorConfig() replication.MirrorConfig {
+	return replication.MirrorConfig{
+		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killMirrored, Prefetch: a.instances.prefetchMirrored, KeepStrays: a.keepMirrorStrays,
+		Changed: func() {
+			for _, m := range a.modules {
+				m.changed()
+			}
+			a.wake()
+		},
+	}
+}
+
+// killMirrored also kills what State has forgotten: that may be on the mirror, and is to end anyway.
+func (a *Agent) killMirrored(ctx context.Context, system string) {
+	s := a.cfg.Replica.State()
+	var starts []string
+	for _, m := range a.modules {
+		if !m.underKeeper {
+			continue
+		}
+		running, _ := m.Observe(ctx) // without a keeper, nothing runs
+		for _, p := range running {
+			r, known := s.Specs.Get(p.ID)
+			if isForgotten := !known && claimOf(p.Attempt) <= s.Index; p.Exit == nil && (isForgotten || r.Mirrored && r.System == system) {
+				starts = append(starts, p.Start)
+			}
+		}
+	}
+	stores := slices.DeleteFunc(s.SystemInstances(system), func(r state.Instance) bool { return !r.Mirrored })
+	starts = append(starts, a.startsOfWriters(stores, nil)...)
+	for _, start := range starts {
+		if err := a.cfg.Keeper.Stop(ctx, start, 0); err != nil {
+			a.cfg.Log.Info("killing a program on a mirror", "start", start, "err", err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, killPatience)
+	defer cancel()
+	for _, start := range starts {
+		_, _ = a.cfg.Keeper.Await(ctx, start)
+	}
+}
+
+func (i *instances) prefetchMirrored(ctx context.Context, s *state.State, system string) (err error) {
+	for r := range s.SystemRefs(system) {
+		if r.Mirrored && !r.Obsolete {
+			err = errors.Join(err, i.fetchPackages(ctx, s, *r))
+		}
+	}
+	return err
+}
+
+// prepareMirror makes a new disk, or waits until this node has the data of one.
+func (a *Agent) prepareMirror(ctx context.Context, _ *state.State, r state.Instance) error {
+	if !r.IsMirror() {
+		return nil
+	}
+	return a.Replication.PrepareMirror(ctx, r.System, 0)
+}
+
+// awaitMirror stands in for the gates in a repair, as after a boot.
+func (i *instances) awaitMirror(ctx context.Context, _ *state.State, r state.Instance) error {
+	if !r.Mirrored || r.IsMirror() {
+		return nil
+	}
+	return i.replication.AwaitMirror(ctx, r.System)
+}
+
+// handOverMirror is the save of a mirror.
+func (a *Agent) handOverMirror(ctx context.Context, s *state.State, r state.Instance) {
+	to, err := a.Replication.HandOverMirror(ctx, r)
+	if err == nil {
+		err = a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
+	}
+	if err != nil {
+		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "handing it over", err)
+		return
+	}
+	a.own.forgetFailure(r.Key)
+	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: to})
+}

@@ -1,0 +1,199 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	guardPoll = 250 * time.Millisecond
+	// shutdownHold is how long held writes may delay the end of the machine.
+	shutdownHold = 3 * reconcile.ReplicaTimeout
+)
+
+// guard makes a mirror's disk obey the log. It never waits for the mirrored file system.
+type guard struct {
+	obeying sync.Mutex // held for a round; guards what follows
+	ruled   string     // the rule that was stored last, with its revision
+	apart   time.Time  // since when the pair is not in sync
+	ensured time.Time  // when relay and syncer were last looked after
+
+	changing atomic.Bool // the disk is being mounted or unmounted
+	opening  atomic.Bool // it is being mounted, which must not be held
+	serves   atomic.Bool // it is mounted, and obeys a rule for programs
+	marking  sync.Mutex  // held while marks are proposed
+}
+
+func (x *mirror) keepGuard(ctx context.Context) {
+	for complaint := ""; ctx.Err() == nil; wait.For(ctx, guardPoll) {
+		if err := x.round(ctx); err != nil && err.Error() != complaint && ctx.Err() == nil {
+			complaint = err.Error()
+			x.cfg.Log.Warn("guarding a mirror", "system", x.system, "err", err)
+		}
+	}
+}
+
+func (x *mirror) round(ctx context.Context) error {
+	x.obeying.Lock()
+	defer x.obeying.Unlock()
+	own, err := x.look()
+	if err != nil || own.Disk <= reconcile.DiskDown {
+		return err
+	}
+	s := x.cfg.Cluster.State() // after the look: an older one could lack the promotion that was seen
+	switch reconcile.NextForMirror(s, x.component, x.cfg.Node, own) {
+	case reconcile.MirrorAbandon:
+		return x.abandonLocked(ctx, "this node does not have the primary any more")
+	case reconcile.MirrorLead, reconcile.MirrorUnlink:
+		err = x.lead(ctx, s, own)
+	default:
+		err = x.noteAhead(own)
+	}
+	return errors.Join(err, x.ensureProcesses(ctx, own))
+}
+
+func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+	alone := reconcile.WritesAlone(s, x.component, x.cfg.Node)
+	if !own.Primary || x.opening.Load() && !alone {
+		return nil
+	}
+	if err := x.disk.Hold(ctx, !alone); err != nil {
+		return err
+	}
+	unstored := x.storeRule(s)
+	own, err := x.look()
+	if err != nil {
+		return err
+	}
+	all := s.Replication.At(x.component)
+	x.serves.Store(!x.changing.Load() && !all.Promoting && own.Lineage == all.Lineage())
+
+	x.apart = cmp.Or(x.apart, time.Now())
+	stream := reconcile.Stream{Stalled: time.Since(x.apart)}
+	if own.Link == reconcile.LinkInSync {
+		x.apart = time.Time{}
+	}
+	for _, mark := range reconcile.MirrorMarks(s, x.component, x.cfg.Node, own, stream, x.cfg.SoleVoter()) {
+		if survivesBoot := unstored == nil || mark.Status == state.Async; survivesBoot && x.marking.TryLock() {
+			go func() {
+				defer x.marking.Unlock()
+				_ = x.propose(ctx, mark) // each round tries
+			}()
+		}
+	}
+	return unstored
+}
+
+// storeRule stores the rule at each revision, even an equal one. Else a State from in between could replace it after a boot.
+func (x *mirror) storeRule(s *state.State) error {
+	all := s.Replication.At(x.component)
+	now := fmt.Sprint(s.Cluster.Epoch, all.Revision, reconcile.WritesAlone(s, x.component, x.cfg.Node), all.Promoting)
+	if now == x.ruled {
+		return nil
+	}
+	err := x.note(func(n *notes) {
+		x.adopt(n, s)
+		n.Ahead = false
+	})
+	if err == nil {
+		x.ruled = now
+	}
+	return err
+}
+
+// noteAhead remembers that the primary has lost its disk. After a boot, that disk may not know.
+func (x *mirror) noteAhead(own reconcile.MirrorCopy) error {
+	status, err := x.disk.Status()
+	standsIn := !status.Primary && status.Disk == drbd.UpToDate && status.Link == drbd.Connected && status.PeerDisk == drbd.Diskless
+	if err != nil || !standsIn || own.Ahead {
+		return err
+	}
+	return x.note(func(n *notes) { n.Ahead = true })
+}
+
+func (x *mirror) ensureProcesses(ctx context.Context, own reconcile.MirrorCopy) (err error) {
+	if time.Since(x.ensured) < idlePoll {
+		return nil
+	}
+	x.ensured = time.Now()
+	if own.Link != reconcile.Unlinked {
+		err = x.ensureRelay(ctx)
+	}
+	if x.statusOf(x.system).Mounted && !x.changing.Load() {
+		err = errors.Join(err, syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint()))
+	}
+	return err
+}
+
+// Abandon ends the programs on a system's mirror, and then takes it down. No write that is held succeeds.
+func (m *Manager) Abandon(ctx context.Context, system, why string) error {
+	x := m.mirror(state.MirrorKey(system))
+	x.obeying.Lock()
+	defer x.obeying.Unlock()
+	if !x.statusOf(system).Primary {
+		return nil
+	}
+	return x.abandonLocked(ctx, why)
+}
+
+func (x *mirror) abandonLocked(ctx context.Context, why string) error {
+	x.serves.Store(false)
+	defer x.cfg.Mirror.Changed()
+	defer signal(x.wake)
+	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
+		return err
+	}
+	x.cfg.Mirror.Kill(ctx, x.system)
+	if err := errors.Join(x.disk.Abandon(ctx), x.stopRelay()); err != nil {
+		return err
+	}
+	x.emit(api.EventReplica, x.component, "its programs here were killed, and its disk closed: %s", why)
+	return nil
+}
+
+// GuardShutdown follows Run when the machine shuts down. Until ctx ends, writes are held only briefly: they would keep it from ending.
+func (m *Manager) GuardShutdown(ctx context.Context) {
+	for _, x := range m.mirrorsOnDisk() {
+		go x.keepGuard(ctx)
+		go func() {
+			for flowed := time.Now(); ctx.Err() == nil; wait.For(ctx, guardPoll) {
+				if !m.Held(x.system) {
+					flowed = time.Now()
+				} else if time.Since(flowed) > shutdownHold {
+					_ = m.Abandon(ctx, x.system, "the machine shuts down while its writes are held") // each look tries
+				}
+			}
+		}()
+	}
+}
+
+// shutDown takes the copy down once the programs have stopped. A replica leaves the record first, so that no write waits for it.
+func (x *mirror) shutDown(ctx context.Context) error {
+	own, err := x.look()
+	if err != nil || own.Disk <= reconcile.DiskDown {
+		return err
+	}
+	s := x.cfg.Cluster.State()
+	me, named := s.Replication.At(x.component).Replica(x.cfg.Node)
+	if named && own.Link == reconcile.LinkInSync && !s.PolicyOf(x.component).Strict {
+		_ = x.markAsync(ctx, x.component, me) // else the primary does
+	}
+	if own.Primary {
+		if err := x.demote(ctx); err != nil {
+			return x.Abandon(context.WithoutCancel(ctx), x.system, "the machine shuts down: "+err.Error())
+		}
+	}
+	return x.down(ctx)
+}

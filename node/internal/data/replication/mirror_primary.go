@@ -1,0 +1,253 @@
+package replication
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+// mountPatience is how long a start waits for the mirror before it counts as failed.
+const mountPatience = time.Minute
+
+// PrepareMirror returns when this node could have the primary of a system's mirror. A new disk is made and mounted, with room for
+// so many bytes, so that data can be copied to it while their programs run.
+func (m *Manager) PrepareMirror(ctx context.Context, system string, bytes int64) error {
+	if err := drbd.Check(ctx); err != nil {
+		return err
+	}
+	x := m.mirror(state.MirrorKey(system))
+	signal(m.ended) // so that its loops run
+	if m.cfg.Cluster.State().Custody.Has(x.component) {
+		return x.awaitSync(ctx)
+	}
+	defer m.Exclude(x.component)()
+	return x.open(ctx, budget.MirrorSize(bytes))
+}
+
+// AwaitMirror returns when programs may work on a system's mirror.
+func (m *Manager) AwaitMirror(ctx context.Context, system string) error {
+	x := m.mirror(state.MirrorKey(system))
+	if !wait.Retry(ctx, mountPatience, busyPoll/2, func() bool { return x.serves.Load() && m.statusOf(system).Mounted }) {
+		return fmt.Errorf("%s, which has its data, is not mounted here", state.MirrorService)
+	}
+	return nil
+}
+
+// open mounts the disk. If it carries nothing yet, it makes one of the given size. The caller holds Exclude.
+func (x *mirror) open(ctx context.Context, size int64) error {
+	s := x.cfg.Cluster.State()
+	all, exists := s.Replication.Get(x.component)
+	own, err := x.look()
+	switch {
+	case err != nil:
+		return err
+	case exists && all.Primary != x.cfg.Node, state.CommitRuleOf(s, x.component, x.cfg.Node).OlderThan(own.Rule):
+		return errors.New("this node is not known to have the primary")
+	case all.Behind:
+		return errors.New(all.Failure)
+	case own.Disk == reconcile.NoDisk && len(s.Carried(x.component)) > 0:
+		return fmt.Errorf("its disk should be in %s, and is gone", x.disk.Dir)
+	case own.Disk == reconcile.NoDisk, !exists && own.Lineage != "":
+		err = x.create(ctx, s, own, size)
+	case x.statusOf(x.system).Mounted:
+		return nil
+	case own.Disk == reconcile.DiskDown && !all.Promoting:
+		_, err = x.compare(ctx, x.component, func(context.Context) (state.ServerCopy, error) { return state.ServerCopy{}, nil })
+	case own.Disk == reconcile.DiskFailed:
+		err = x.down(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return x.promote(ctx, !exists || all.Promoting)
+}
+
+func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.MirrorCopy, size int64) error {
+	if former.Disk != reconcile.NoDisk {
+		if err := x.Abandon(ctx, x.system, "its states have gone on without it"); err != nil {
+			return err
+		}
+		if err := x.salvage(ctx, former); err != nil {
+			return err
+		}
+	}
+	if err := x.admit(size); err != nil {
+		return err
+	}
+	if err := x.disk.Create(ctx, size); err != nil {
+		return err
+	}
+	return x.note(func(n *notes) {
+		*n = notes{Version: notesVersion}
+		x.adopt(n, s)
+	})
+}
+
+// promote leaves the rule to the guard, unless no program can run yet.
+func (x *mirror) promote(ctx context.Context, isUnused bool) error {
+	x.serves.Store(false)
+	x.changing.Store(true)
+	x.opening.Store(true)
+	defer x.cfg.Mirror.Changed()
+	defer x.changing.Store(false)
+	defer x.opening.Store(false)
+	if err := x.up(ctx); err != nil {
+		return err
+	}
+	if err := x.disk.Hold(ctx, !isUnused); err != nil {
+		return err
+	}
+	if err := x.disk.Promote(ctx); err != nil {
+		return err
+	}
+	return syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint())
+}
+
+func (x *mirror) up(ctx context.Context) error {
+	if x.statusOf(x.system).Up {
+		return nil
+	}
+	if err := drbd.Check(ctx); err != nil {
+		return err
+	}
+	return x.disk.Up(ctx)
+}
+
+func (x *mirror) demote(ctx context.Context) error {
+	x.obeying.Lock() // so that no round starts the syncer again
+	x.changing.Store(true)
+	x.serves.Store(false)
+	x.obeying.Unlock()
+	defer x.cfg.Mirror.Changed()
+	defer x.changing.Store(false)
+	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
+		return err
+	}
+	return x.disk.Demote(ctx)
+}
+
+// keepUndeployed mounts a disk that no instance does, for the sake of its states, and deletes it when the last one has left.
+func (x *mirror) keepUndeployed(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+	server, _ := reconcile.ReplicatedServer(s, x.component)
+	isHandedOver := s.HasInstanceIn(x.system, state.Saving, func(r state.Instance) bool { return r.IsMirror() })
+	if server.Node == x.cfg.Node || isHandedOver || x.cfg.Offline() {
+		return nil
+	}
+	if !reconcile.IsMirrorSpent(s, x.component) {
+		return x.open(ctx, budget.MirrorSize(0))
+	}
+	if own.Primary {
+		if err := x.demote(ctx); err != nil {
+			return err
+		}
+	}
+	if err := x.remove(ctx); err != nil {
+		return err
+	}
+	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askRetire, Component: x.component}) // else it saves its copy first
+	return x.propose(ctx, state.GiveUpState{System: x.system, Service: state.MirrorService, Container: state.MirrorContainer, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch})
+}
+
+// MirrorOffer is what a replica needs to connect.
+type MirrorOffer struct {
+	Secret string `json:"secret"`
+	Size   int64  `json:"size"`
+}
+
+// offer waits for a replica from now on. The log has it as Async first, which also proves that this node has the primary.
+func (x *mirror) offer(ctx context.Context, replica state.Replica) (MirrorOffer, error) {
+	own, err := x.look()
+	if err != nil || !own.Primary || own.Disk != reconcile.DiskCurrent {
+		return MirrorOffer{}, errors.Join(errors.New("the primary does not serve"), err)
+	}
+	if own.Partner != replica.Node {
+		if err := x.unlink(ctx); err != nil {
+			return MirrorOffer{}, err
+		}
+		own.Link = reconcile.Unlinked
+		err = x.note(func(n *notes) {
+			n.Partner = replica.Node
+			n.Secret = rand.Text()
+		})
+	}
+	offer := MirrorOffer{Secret: x.notes.Load().Secret, Size: x.statusOf(x.system).Size}
+	if err != nil || own.Link != reconcile.Unlinked {
+		return offer, err
+	}
+	if err := x.markAsync(ctx, x.component, replica); err != nil {
+		return offer, err
+	}
+	return offer, x.link(ctx, offer.Secret, false)
+}
+
+// HandOverMirror unmounts a mirror whose programs have stopped, and returns the node that can go on with it. It fails if none
+// will soon: a mirror has no snapshot by which it could move.
+func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to string, err error) {
+	x := m.mirror(r.CustodyKey())
+	for linked := time.Now(); ctx.Err() == nil && time.Since(linked) < primaryPatience; wait.For(ctx, guardPoll) {
+		s := m.cfg.Cluster.State()
+		to = state.SwitchoverTo(s, s.Instances.At(r.Key))
+		if to == m.cfg.Node || s.Replication.At(x.component).Primary != m.cfg.Node {
+			return to, nil
+		}
+		done, err := x.tryHandOver(ctx, to != "")
+		if done || err != nil {
+			return to, err
+		}
+		if m.Paired(x.system) {
+			linked = time.Now()
+		}
+	}
+	return "", errors.New("the mirror on its next node is not in sync")
+}
+
+// tryHandOver keeps the primary for as long as the replica has to catch up.
+func (x *mirror) tryHandOver(ctx context.Context, logAgrees bool) (done bool, _ error) {
+	defer x.Exclude(x.component)()
+	if !logAgrees || linkOf(x.statusOf(x.system)) != reconcile.LinkInSync {
+		return false, x.open(ctx, budget.MirrorSize(0))
+	}
+	err := x.demote(ctx)
+	return linkOf(x.statusOf(x.system)) == reconcile.LinkInSync, err
+}
+
+// watchPrimary also ends a primary that is replaced while its failing disk keeps that from its State.
+func (x *mirror) watchPrimary(ctx context.Context) {
+	for ctx.Err() == nil {
+		x.watch(ctx, x.vitals, new(atomic.Bool))
+		if ctx.Err() == nil {
+			_ = x.Abandon(ctx, x.system, "a replica has taken its place") // so does the end of its lease
+		}
+	}
+}
+
+func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
+	switch status := x.statusOf(x.system); {
+	case r.Phase == state.Failed:
+		return state.Vitals{Fault: "its disk does not open: " + r.Reason}
+	case status.Up && status.Disk == drbd.Diskless, x.diskFails():
+		return state.Vitals{Fault: "its disk fails"}
+	case !status.Mounted:
+		return state.Vitals{Fault: "its disk is not mounted"}
+	}
+	return state.Vitals{}
+}
+
+// admit returns an error that is disk.IsFull unless the copy may grow to a size.
+func (x *mirror) admit(size int64) error {
+	if err := disk.WithinBudget(x.cfg.Mirror.DataDir, size-x.statusOf(x.system).Reserved); err != nil {
+		return fmt.Errorf("%s has no room for a mirror of %d MB: %w", x.cfg.Cluster.State().NodeName(x.cfg.Node), size>>20, err)
+	}
+	return nil
+}
