@@ -31,14 +31,14 @@ const (
 	reports     set = "internal/doctor internal/graph internal/web internal/dashboard "
 	proxy       set = "node/internal/net/proxy node/internal/net/forward node/internal/net/ingress node/internal/net/resolver "
 	engines     set = "activate/postgresql activate/mysql activate/redis activate/sqlite activate/git activate/subversion activate/fileset activate/systemd internal/pgserver "
-	testSupport set = "internal/testkit/... internal/compat internal/backup/remote/remotetest activate/statetest model/modeltest snapshotstore/treetest testcluster/... "
+	testSupport set = "internal/testkit/... internal/compat internal/mirror/syncer/syncertest internal/backup/remote/remotetest activate/statetest model/modeltest snapshotstore/treetest testcluster/... "
 )
 
 // groups says what a package may import beside its own group and basics. A package is in the first group that has it.
 // TestModelIsPure keeps even basics from model.
 var groups = []struct{ members, imports set }{
 	{"testcluster/...", "node/api internal/testkit/..."}, // it sees what a user sees
-	{testSupport, decisions + "activate snapshotstore internal/backup/... internal/dumps"},
+	{testSupport, decisions + mirroring + "activate snapshotstore internal/backup/... internal/dumps"},
 	{"model/state", ""}, // Apply reads no table that differs between releases
 	{decisions, ""},
 	{apiTypes, ""},

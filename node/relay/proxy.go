@@ -42,7 +42,7 @@ func signal(c chan<- struct{}) {
 
 // Complete returns a table with the addresses that State lacks: those of the peers, and of this agent.
 func (r *Relay) Complete(t routing.Table) routing.Table {
-	if len(t.Routes) == 0 || r.cfg.Addresses == nil {
+	if t.IsEmpty() || r.cfg.Addresses == nil {
 		return t
 	}
 	t.Peers = maps.Clone(t.Peers)

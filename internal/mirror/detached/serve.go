@@ -22,8 +22,8 @@ import (
 const (
 	homeCheck    = 2 * time.Second
 	retryPause   = 20 * time.Millisecond
-	bindPatience = time.Second // for a killed predecessor to give up an abstract name
-	neverKilled  = -1000       // oom_score_adj
+	bindPatience = 5 * time.Second // for a killed predecessor to give up an abstract name
+	neverKilled  = -1000           // oom_score_adj
 )
 
 // Service is what a process does. Its methods are called concurrently, and only Serve may block.

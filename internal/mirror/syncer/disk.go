@@ -69,6 +69,8 @@ func (d *disk) written() string {
 
 // sync leaves an idle device alone, unless mustFlush is set.
 func (d *disk) sync(mustFlush bool) error {
+	// There is no such directory. The attempt writes nothing, but waits while XFS is frozen, which syncfs does not.
+	_ = unix.Unlinkat(int(d.dir.Fd()), ".frozen", unix.AT_REMOVEDIR)
 	if err := unix.Syncfs(int(d.dir.Fd())); err != nil {
 		return os.NewSyscallError("syncfs", err)
 	}

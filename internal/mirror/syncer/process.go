@@ -15,6 +15,7 @@ import (
 
 const (
 	interval = time.Second
+	forEver  = 100 * 365 * 24 * time.Hour
 	// stuckAfter is how long a sync may take without a write to the device. DRBD needs longer to find that its peer is silent.
 	stuckAfter = time.Second
 )
@@ -37,6 +38,7 @@ type process struct {
 	disk     atomic.Pointer[disk]
 	askers   atomic.Int32
 	began    atomic.Int64 // the present round; 0 = there is none
+	held     atomic.Bool
 	lastHeld atomic.Int64
 }
 
@@ -98,10 +100,21 @@ func (p *process) watchHolds() {
 			held = held && written == before || d.suspended()
 			before = written
 		}
-		if held {
+		if held || p.held.Load() {
 			p.lastHeld.Store(int64(uptime()))
 		}
+		p.held.Store(held)
 	}
+}
+
+func (p *process) flowingFor() time.Duration {
+	if p.held.Load() {
+		return 0
+	}
+	if last := p.lastHeld.Load(); last != 0 {
+		return uptime() - time.Duration(last)
+	}
+	return forEver
 }
 
 func (p *process) Serve(c *net.UnixConn) {
@@ -113,7 +126,7 @@ func (p *process) Serve(c *net.UnixConn) {
 		case question[0] == askSync:
 			err = p.confirm(c)
 		case question[0] == askHeld:
-			err = send(c, reply{replyFlowing, uptime() - time.Duration(p.lastHeld.Load())})
+			err = send(c, reply{replyFlowing, p.flowingFor()})
 		default:
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"path/filepath"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
@@ -49,4 +50,16 @@ func Dial(proxyDir, system string) (net.Conn, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// LastHeld is Held for a system on this node. Without a syncer that answers at once, it returns the zero time.
+func LastHeld(dataDir, system string) (last time.Time) {
+	c, err := Dial(handoff.Dir(dataDir), system)
+	if err != nil {
+		return last
+	}
+	defer c.Close()
+	defer time.AfterFunc(heartbeat, func() { c.Close() }).Stop()
+	last, _ = Held(c)
+	return last
 }

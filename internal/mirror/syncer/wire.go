@@ -35,7 +35,7 @@ var ErrFailed = errors.New("the mirrored disk could not be synced")
 // and the call. Earlier writes may have gone to another mount, or been lost in a failure.
 func Sync(c net.Conn) (since time.Time, err error) { return ask(c, askSync, replySynced) }
 
-// Held returns when the disk last held writes, which is long ago if it never did.
+// Held returns when the disk last held writes: now while it does, and long ago if it never did.
 func Held(c net.Conn) (last time.Time, err error) { return ask(c, askHeld, replyFlowing) }
 
 // ask compares no clocks. The reply's delay can only make the result later.

@@ -64,6 +64,7 @@ const (
 	Unavailable     Failure = "unavailable"
 	UpstreamFailed  Failure = "upstream-failed"
 	UpstreamTimeout Failure = "upstream-timeout"
+	NotSynced       Failure = "not-synced"
 	ClientLeft      Failure = "client-left"
 	ClientTimeout   Failure = "client-timeout"
 )

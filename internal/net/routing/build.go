@@ -72,6 +72,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	b.closeStandbys()
 	b.addHosts()
 	b.addHairpins()
+	b.addMirrors()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {
 		if c := b.claims[from]; !c.contested {
 			b.table.Redirects = append(b.table.Redirects, c.Redirect)

@@ -26,6 +26,10 @@ type Table struct {
 	Internal []string `json:"internal,omitempty"`
 	// Hairpins lead the services of a system to a node that serves its hosts. They have real addresses, and no Full names.
 	Hairpins []Name `json:"hairpins,omitempty"`
+	// Mirrors has, for each system whose services work on a mirror, the id of the node that has it in custody, or "".
+	Mirrors map[string]string `json:"mirrors,omitempty"`
+	// HasMirror says that this node is one of the two of some mirror.
+	HasMirror bool `json:"has_mirror,omitempty"`
 }
 
 // Peer is another member.

@@ -5,6 +5,7 @@ package forward
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -50,6 +51,7 @@ type Forwarder struct {
 
 	mu      sync.Mutex // guards what follows, and the start of work
 	peers   map[string]*peer
+	syncers map[syncerKey]*syncerClient
 	watches map[*watch]struct{}
 }
 
@@ -78,7 +80,7 @@ func New(cfg Config) (*Forwarder, error) {
 	if cfg.MaxConnections == 0 {
 		cfg.MaxConnections = affordable()
 	}
-	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, watches: map[*watch]struct{}{}, slots: slots{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
+	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, syncers: map[syncerKey]*syncerClient{}, watches: map[*watch]struct{}{}, slots: slots{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
 	if cfg.Credentials != nil {
 		var err error
 		if f.identity, err = parseCredentials(cfg.Credentials); err != nil {
@@ -122,6 +124,7 @@ func (f *Forwarder) SetTable(next routing.Table) {
 			delete(f.peers, id) // what is known of it is out of date
 		}
 	}
+	maps.DeleteFunc(f.syncers, func(k syncerKey, _ *syncerClient) bool { return t.Mirrors[k.system] != k.node })
 	var ended []*watch
 	for w := range f.watches {
 		if w.forbidden(t) {

@@ -169,7 +169,7 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
 	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
 		_, ok := t.upstream(req.Target, t.Node)
-		return ok && req.Node == t.Node && t.member(from)
+		return (ok || req.isForSyncer()) && req.Node == t.Node && t.member(from)
 	})
 	if t == nil {
 		return fmt.Errorf("no instance of %s/%s here serves port %q", req.Target.System, req.Target.Service, req.Target.Port)

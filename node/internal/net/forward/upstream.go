@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
@@ -214,6 +215,9 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 // dialOwn connects to this node's upstream, and checks afterwards that the table still offers it. The agent takes an instance from its
 // address only once the table has dropped it, so the connection is not one that the address holds in vain.
 func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
+	if req.isForSyncer() {
+		return syncer.Dial(f.cfg.Dir, req.Target.System)
+	}
 	if req.Target.Port == routing.AnyPort {
 		return f.enter(req)
 	}

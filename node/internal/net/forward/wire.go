@@ -41,6 +41,8 @@ type Request struct {
 	clientTag uint32 // set by the receiver: see routing.NodeTag
 }
 
+func (r Request) isForSyncer() bool { return r.Target == routing.SyncTarget(r.Target.System) }
+
 // Refusal is the reason in an answer. The texts of its constants are part of the protocol.
 type Refusal string
 

@@ -89,6 +89,9 @@ func (x *exchange) send(r *http.Request, s *search, connect func(context.Context
 		x.upstream.Store(a)
 		x.turn.reachInstance()
 		s.node = a.pool.node
+		if s.mayWrite {
+			x.noteWrite()
+		}
 		writes, began := a.socket.writes.Load(), time.Now()
 		var response *http.Response
 		if response, err = x.roundTrip(a, r); err == nil {

@@ -55,6 +55,7 @@ type search struct {
 	broke    []string   // nodes whose connection broke under the request
 	dialErr  error      // of the last attempt
 
+	mayWrite   bool // to a mirror of the site's system
 	repeatable bool // see breakage
 	exclusive  bool // as in routing.Route
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 const (
@@ -46,8 +47,9 @@ type exchange struct {
 	upstream atomic.Pointer[attempt] // a spool may release it
 	watchdog watchdog
 	turn     turn
-	length   int64 // of the service's response, if it declares one
-	broken   bool  // the response has begun, and cannot be completed
+	write    routing.Write // zero unless a service has got a request that may write
+	length   int64         // of the service's response, if it declares one
+	broken   bool          // the response has begun, and cannot be completed
 	received atomic.Int64
 	sent     atomic.Int64
 }

@@ -245,7 +245,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 func TestReplacementLosesNoRequest(t *testing.T) {
 	t.Parallel()
 	f := start(t, says("ok"))
-	next := New(Config{Dialer: f.table, LogDir: f.logDir, Log: f.log})
+	next := New(Config{Dialer: f.table, Mirrors: &f.mirror, LogDir: f.logDir, Log: f.log})
 	next.sites.Store(f.sites.Load())
 	next.certificates.Store(f.certificates.Load())
 	t.Cleanup(func() { next.Shutdown(t.Context()) })

@@ -182,6 +182,7 @@ type fixture struct {
 	roots         *x509.CertPool
 	logDir        string
 	logged        int
+	mirror        mirror
 }
 
 func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture {
@@ -194,7 +195,7 @@ func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture
 	for _, change := range adjust {
 		change(&l)
 	}
-	f.Server = newServer(Config{Dialer: f.table, LogDir: f.logDir, Packages: t.TempDir(), Log: slog.Default()}, l)
+	f.Server = newServer(Config{Dialer: f.table, Mirrors: &f.mirror, LogDir: f.logDir, Packages: t.TempDir(), Log: slog.Default()}, l)
 	f.lead("web", f.web.Upstream)
 	f.publish(func(*routing.Site) {})
 	f.SetCertificates([]routing.Certificate{f.certificate("shop.test", "*.shop.test", "own.shop.test", "127.0.0.1")})

@@ -91,6 +91,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if s.outside == "" {
 		x.chooseBackend(rule, &s)
+		s.mayWrite = !isSafe(r.Method)
 	}
 	x.turn.begin(x)
 	defer x.turn.end()
@@ -101,6 +102,12 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	x.rememberInstance(&s)
 	if s.maxRequests > 0 && isStream(response) { // a few open tabs would take all slots
 		x.upstream.Load().freeSlot()
+	}
+	if s.mayWrite {
+		if err := x.holdForSync(response); err != nil {
+			response.Body.Close()
+			return nil, err
+		}
 	}
 	return x.accept(response)
 }

@@ -34,6 +34,7 @@ var (
 	errBusy              = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "The service is busy. Try again shortly."}
 	errUnavailable       = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
 	errUpstreamFailed    = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
+	errNotSynced         = &refusal{http.StatusBadGateway, accesslog.NotSynced, "The request was handled, but what it has changed may not be saved."}
 	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
 	errClientTimeout     = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
 	errNoFile            = &refusal{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}

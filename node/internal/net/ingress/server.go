@@ -22,6 +22,7 @@ import (
 // Config is what a Server needs.
 type Config struct {
 	Dialer   routing.Dialer
+	Mirrors  routing.Mirrors
 	LogDir   string // of the access log, and of the nameless files of spools
 	Packages string // the directory that has each package under its tree id
 	Log      *slog.Logger
@@ -33,6 +34,7 @@ type Server struct {
 	limits      limits
 	http        *http.Server
 	balancer    *balancer
+	mirrors     routing.Mirrors
 	accessLog   *accesslog.Writer
 	counters    *counters
 	connections *quota
@@ -64,7 +66,7 @@ func newServer(cfg Config, l limits) *Server {
 	s := &Server{
 		log: cfg.Log, limits: l, balancer: newBalancer(cfg.Dialer, l, cfg.Log), accessLog: accesslog.NewWriter(cfg.LogDir, cfg.Log),
 		counters: newCounters(), connections: newQuota(l.connections), requests: newQuota(l.requests),
-		waiting: newQuota(l.waiting), compressing: newQuota(l.compressing), packages: cfg.Packages,
+		waiting: newQuota(l.waiting), compressing: newQuota(l.compressing), packages: cfg.Packages, mirrors: cfg.Mirrors,
 		spooling: &spoolBudget{dir: cfg.LogDir, memory: newQuota(l.buffered / blockSize), disk: newQuota(l.spooled / blockSize)},
 	}
 	s.running, s.stopRunning = context.WithCancel(context.Background())

@@ -14,6 +14,7 @@ const (
 	writing                         // to the client
 	responding                      // the response has begun
 	halfClosed                      // the service has closed an upgraded connection
+	syncing                         // the response waits for a mirror
 )
 
 // watchdog ends an exchange that is silent for too long. Its total time has no limit.
@@ -77,7 +78,20 @@ func (w *watchdog) leave(a activity) {
 	}
 }
 
+// lastHeld returns when a mirror last held up a service whose time is over. It may ask another node, so it takes the lock briefly.
+func (w *watchdog) lastHeld() (last time.Time, asked bool) {
+	w.mu.Lock()
+	timeout, cause := w.allowance(w.doing.Load())
+	asked = w.timer != nil && cause == errUpstreamTimeout && timeout > 0 && w.silence() >= timeout
+	w.mu.Unlock()
+	if x := w.exchange; asked {
+		last = x.server.mirrors.LastHeld(x.ctx, x.entry.System)
+	}
+	return last, asked
+}
+
 func (w *watchdog) check() {
+	held, asked := w.lastHeld()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer == nil {
@@ -89,7 +103,7 @@ func (w *watchdog) check() {
 	if timeout == 0 {
 		return
 	}
-	if left := timeout - w.silence(); left > 0 {
+	if left := timeout - min(w.silence(), time.Since(held)); left > 0 || cause == errUpstreamTimeout && !asked {
 		w.timer.Reset(min(left, x.server.limits.client))
 		return
 	}
@@ -109,6 +123,8 @@ func (w *watchdog) allowance(doing activity) (timeout time.Duration, cause *refu
 	switch {
 	case doing&(writing|halfClosed) != 0, doing&reading != 0 && w.exchange.request.ContentLength > 0:
 		timeout, cause = limits.client, errClientTimeout
+	case doing&syncing != 0:
+		return 0, nil
 	case doing&responding != 0:
 		cause = errUpstreamTimeout
 	case doing&reading != 0:

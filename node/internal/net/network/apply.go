@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"os"
 	"reflect"
 	"slices"
 
@@ -92,7 +93,7 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 	if a.keeper != in.keeper {
 		a.inForce = inForce{keeper: in.keeper}
 	}
-	if a.build(ctx, in); len(a.stored.Table.Routes) == 0 && len(a.stored.Sites) == 0 && !a.inUse {
+	if a.build(ctx, in); a.stored.Table.IsEmpty() && len(a.stored.Sites) == 0 && !a.inUse {
 		a.cfg.Relay.Follow(a.stored.Table, nil)
 		return status, true // this node has never needed a proxy
 	}
@@ -124,6 +125,9 @@ func (a *applier) publishRoutes(ctx context.Context) error {
 	return a.routes.update(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
 }
 
+// unsyncedVariable lets a test show that uploads are lost if the ingress answers before the sync.
+const unsyncedVariable = "ISONOMIA_TEST_UNSYNCED_ANSWERS"
+
 func (a *applier) build(ctx context.Context, in input) {
 	s, before := in.state, a.hosts.known
 	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.of(ctx, s), Ingress: a.cfg.Address, OtherPorts: !a.cfg.Ports.areUsual()}
@@ -132,6 +136,9 @@ func (a *applier) build(ctx context.Context, in input) {
 		routing.KeepPlain(sites, a.stored.Sites, a.secure)
 		a.stored = stored{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites, Unbound: a.stored.Unbound}, in.keeper, s.Cluster.Epoch, s.Index}
 		a.built = in.version
+		if os.Getenv(unsyncedVariable) != "" {
+			a.stored.Table.Mirrors = nil
+		}
 	}
 	a.stored.Table = a.cfg.Relay.Complete(a.stored.Table)
 }

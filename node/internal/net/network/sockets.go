@@ -68,7 +68,8 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
 		linkHost, digits, _ := net.SplitHostPort(cfg.Bind) // the mesh listens there
 		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
-		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, servedHere) {
+		isCalled := table.HasMirror || slices.ContainsFunc(table.Routes, servedHere)
+		if port, _ := strconv.Atoi(digits); port != 0 && isCalled {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
 		}
 		for target, socket := range relaySockets(s, table.Node) {
