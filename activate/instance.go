@@ -38,6 +38,8 @@ type Instance struct {
 	KeepsOpen bool `json:"-"`
 	// Commits says for which replicas such a server waits.
 	Commits state.CommitRule `json:"-"`
+	// Holds tells of the mirror on which the instance works.
+	Holds Holds `json:"-"`
 	// ConfinedSQL says that the package's SQL files have rights on their own database only, not the administrator's.
 	ConfinedSQL bool `json:"-"`
 	// Exclusive says that the instance may run only while its node has a lease.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,6 +71,7 @@ type budgetLoop struct {
 	kills                     int64 // of the machine
 
 	stall, choreStall shortage.Stall
+	calm              time.Time                 // when stall was last 0
 	waits             map[string]shortage.Waits // by start, while the machine is short
 	choreWaits        shortage.Waits
 }
@@ -193,6 +195,9 @@ func (l *budgetLoop) endStalledChores(span time.Duration) {
 }
 
 func (l *budgetLoop) endStall(span time.Duration) {
+	if l.stall == 0 {
+		l.calm = time.Now()
+	}
 	waited := l.longestWait()
 	if l.machine.IsShort() && l.k.kills.hasShortageWithin(budgetEvery) { // a container may fork as fast as the kernel kills
 		waited = span
@@ -202,6 +207,10 @@ func (l *budgetLoop) endStall(span time.Duration) {
 	}
 	l.stall = 0
 	live := l.k.live()
+	// Pages that wait for a mirror cannot be freed, which stalls every service. No kill would help.
+	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wasHeld(in, time.Since(l.calm)) }) {
+		return
+	}
 	all := consumers(live)
 	l.setLimits() // if the kernel has just killed the culprit, the next largest must not end in its place
 	remedy := shortage.RemedyFor(l.machine, l.baseline, all)

@@ -22,10 +22,12 @@ type children struct {
 	jobs chan forkJob
 	held chan heldJob // stopped processes to resume; only the thread that forked them can do that
 
-	// mu is held during a fork and during a wait. So a pid is registered before it can be reaped, and never signalled
-	// after.
-	mu   sync.Mutex
-	live map[int]chan syscall.WaitStatus
+	// mu is held during a fork and during a wait. So a pid is registered before it can be reaped.
+	mu sync.Mutex
+	// signals is locked last, for a wait and for a change of live. So a pid is never signalled after it was reaped, and no
+	// signal waits for a fork that hangs on a disk.
+	signals sync.Mutex
+	live    map[int]chan syscall.WaitStatus
 	// holds is read-locked while a job's hold runs, and locked after mu for a wait. So the process is not reaped, and
 	// its pid not reused, during the hold.
 	holds sync.RWMutex
@@ -205,6 +207,8 @@ func (c *children) stands(pid int) bool {
 		_, err = syscall.Wait4(pid, &ws, 0, nil)
 	}
 	if err == nil && !ws.Stopped() {
+		c.signals.Lock()
+		defer c.signals.Unlock()
 		c.live[pid] <- ws
 		delete(c.live, pid)
 		return false
@@ -215,6 +219,8 @@ func (c *children) stands(pid int) bool {
 // expect returns a channel for the wait status of a child. Called with mu held.
 func (c *children) expect(pid int) <-chan syscall.WaitStatus {
 	exit := make(chan syscall.WaitStatus, 1)
+	c.signals.Lock()
+	defer c.signals.Unlock()
 	c.live[pid] = exit
 	return exit
 }
@@ -251,6 +257,8 @@ func (c *children) reapOne() bool {
 	defer c.mu.Unlock()
 	c.holds.Lock()
 	defer c.holds.Unlock()
+	c.signals.Lock()
+	defer c.signals.Unlock()
 	var ws syscall.WaitStatus
 	pid, err := syscall.Wait4(-1, &ws, syscall.WNOHANG, nil)
 	if errors.Is(err, syscall.EINTR) {
@@ -283,8 +291,8 @@ func (c *children) onThread(f func() error) error {
 // signal sends sig to pid, unless it is already reaped, and SIGCONT to its group. A stopped (SIGSTOP, SIGTTIN) process
 // handles a signal only once it runs again.
 func (c *children) signal(pid int, sig syscall.Signal) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.signals.Lock()
+	defer c.signals.Unlock()
 	if _, ok := c.live[pid]; ok {
 		_ = syscall.Kill(pid, sig)
 		_ = syscall.Kill(-pid, syscall.SIGCONT)

@@ -92,6 +92,7 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 			in.discard()
 		}
 	}()
+	k.prefetch(spec)
 	var files [3]*os.File
 	if files[0], err = os.Open(os.DevNull); err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer/syncertest"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -47,6 +48,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	syncertest.Main()
 	if len(os.Args) == 3 && os.Args[1] == "notify" {
 		notifyService(os.Args[2])
 	}

@@ -6,7 +6,8 @@ import (
 )
 
 // watchdogSteps is the number of timers, one after the other, that make up the watchdog's time. A stall of the machine then counts as one
-// step at most, and the program has time to speak afterwards. A step that ends during a Pause does not count.
+// step at most, and the program has time to speak afterwards. A step that ends during a Pause does not count, nor one in
+// which a mirror has held writes.
 const watchdogSteps = 10
 
 // Values of WATCHDOG_USEC.
@@ -70,7 +71,7 @@ func (k *keeper) watchdog(in *instance) {
 		in.notices.dog.Reset(step)
 	default:
 		in.notices.dog = time.AfterFunc(step, func() {
-			if in.staysSilent() {
+			if in.staysSilent(k.wasHeld(in, max(step, minWatchdog))) {
 				k.changed(in.spec.ID)
 			}
 		})
@@ -78,14 +79,14 @@ func (k *keeper) watchdog(in *instance) {
 }
 
 // staysSilent counts a step of the watchdog, and begins the next. It reports whether that was the last, so that the start is hung.
-func (in *instance) staysSilent() bool {
+func (in *instance) staysSilent(held bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	step, terms := in.watchdogStep(), in.notices.terms.Dog
 	if in.state == Exited || in.notices.dog == nil || step <= 0 || terms.Triggered {
 		return false
 	}
-	if in.thaw == nil && !in.frozen {
+	if in.thaw == nil && !in.frozen && !held {
 		in.silent++
 	}
 	switch {

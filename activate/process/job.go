@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -120,7 +121,7 @@ func (j *Job) Start(ctx context.Context, in activate.Instance) error {
 
 // await waits until the job has ended or its deadline has passed.
 func (j *Job) await(ctx context.Context, in activate.Instance, st keeper.Status) error {
-	waiting, cancel := context.WithTimeout(ctx, in.Spec.ReadyWithin()-st.Age)
+	waiting, cancel := in.Holds.Within(ctx, time.Now().Add(-st.Age), in.Spec.ReadyWithin(), context.DeadlineExceeded)
 	defer cancel()
 	last, err := j.programs.keeper.Await(waiting, st.ID)
 	switch {

@@ -142,7 +142,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 // withinLaunch gives a launch as much time as its program has to become ready, but at least the default.
 func withinLaunch(ctx context.Context, in activate.Instance) (context.Context, context.CancelFunc) {
 	limit := max(in.Spec.ReadyWithin(), activate.Spec{}.ReadyWithin())
-	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("not launched within %v; if the machine is only slow, increase start_deadline", limit))
+	return in.Holds.Within(ctx, time.Now(), limit, fmt.Errorf("not launched within %v; if the machine is only slow, increase start_deadline", limit))
 }
 
 // launched is attempts, but first waits for a launch that a client or an earlier call has begun. Until then it has no pid and no ports.
@@ -245,7 +245,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 			}
 		case more := <-granted:
 			granted = nil
-			if more = max(more, until-time.Since(began)); more > 0 {
+			if more = max(more, until-time.Since(began), in.Holds.Left(in.Spec.ReadyWithin())); more > 0 {
 				until = time.Since(began) + more
 				late.Reset(more)
 				continue

@@ -334,7 +334,7 @@ func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) 
 			read = now
 			end = time.Now().Add(in.Spec.ReadyWithin())
 		}
-		if time.Now().After(end) {
+		if time.Now().After(end) && in.Holds.Left(in.Spec.ReadyWithin()) == 0 {
 			p, perr := program(in)
 			return errors.Join(&activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: err.Error()}, perr, m.run.Stop(ctx, p))
 		}

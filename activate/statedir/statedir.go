@@ -284,6 +284,15 @@ func isSmall(dir string) (bool, error) {
 	return n <= few, err
 }
 
+// SyncFileSystem syncs the file system that has dir. Never use sync(2): it also waits for every mirror that holds writes.
+func SyncFileSystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+}
+
 // SyncTree makes everything in dir durable.
 func SyncTree(dir string) error {
 	small, err := isSmall(dir)
@@ -291,11 +300,7 @@ func SyncTree(dir string) error {
 		return err
 	}
 	if !small {
-		f, err := os.Open(dir)
-		if err != nil {
-			return err
-		}
-		return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+		return SyncFileSystem(dir)
 	}
 	err = Walk(dir, func(e *Entry) error {
 		if !e.Is(unix.S_IFREG) && !e.Is(unix.S_IFDIR) {

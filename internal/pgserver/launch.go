@@ -163,7 +163,7 @@ func (s Server) AwaitReady(ctx context.Context, run *process.Module, ready func(
 		} else if now := recoveryProgress(pid); now != was {
 			advanced, was = time.Now(), now
 		}
-		if time.Since(advanced) > within && ctx.Err() == nil {
+		if time.Since(advanced) > within && s.In.Holds.Left(within) == 0 && ctx.Err() == nil {
 			output, _ := run.Output(ctx, s.In) // the error is of use without it
 			return errors.Join(&activate.NotReadyError{Within: within, Last: err.Error(), Output: output}, run.Stop(ctx, s.In))
 		}

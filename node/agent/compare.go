@@ -171,7 +171,8 @@ func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.In
 		verdict := health.JudgeVisit(r, v, answer, before)
 		age := time.Since(began)
 		mayBeMigrating := verdict.Fails && answer.Reception != health.Erring
-		hasTime := age < verdict.Patience || mayBeMigrating && work.overtime(ctx, age, verdict.Patience) > 0
+		wasHeld := verdict.Fails && a.instances.holdsOf(&r.InstanceSpec).Left(verdict.Patience) > 0
+		hasTime := age < verdict.Patience || wasHeld || mayBeMigrating && work.overtime(ctx, age, verdict.Patience) > 0
 		if hasTime && ctx.Err() == nil {
 			wait.For(ctx, visitPause)
 			continue
@@ -210,6 +211,10 @@ func (c *comparisons) tellWarnings(all map[string]Observation) {
 
 // prove ends the trial of an instance that has been well.
 func (a *Agent) prove(ctx context.Context, s *state.State, r state.Instance) {
+	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // it is not probed meanwhile
+		wait.For(ctx, healthEvery)
+		return
+	}
 	if err := a.awaitLastPorts(ctx, s, r); errors.As(err, &worse{}) && ctx.Err() == nil {
 		a.giveUp(ctx, s, r, err.Error())
 		return
@@ -231,7 +236,7 @@ func (a *Agent) failingRequests(ctx context.Context, s *state.State, r state.Ins
 	}
 	_, well := a.own.conditions()
 	since, runs := well[r.Key]
-	if !runs {
+	if !runs || a.instances.holdsOf(&r.InstanceSpec).Since(since) {
 		return ""
 	}
 	tally := func(upstream string) []health.Tally {

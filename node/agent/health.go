@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -92,14 +93,15 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 			continue
 		}
 		active[r.Key] = true
-		if ill[r.Key] != "" && i.missesOthers(s, r) {
+		held := i.holdsOf(&r.InstanceSpec).Since(now)
+		if ill[r.Key] != "" && (held || i.missesOthers(s, r)) {
 			i.own.excuse(r.Key, now)
 		}
 		if c.of[r.Key] == nil {
 			c.of[r.Key] = &checked{}
 		}
 		series := c.of[r.Key]
-		if series.busy.Load() || now.Sub(series.asked) < h.Interval && !r.Trial || !i.own.runs(r.Key) {
+		if held || series.busy.Load() || now.Sub(series.asked) < h.Interval && !r.Trial || !i.own.runs(r.Key) {
 			continue
 		}
 		if !r.Trial && r.Managed && (s.Policy(r.System, r.Service).Freeze || r.Spec.Launch.Image && !r.Replicates) && i.own.busy(r.Key) {
@@ -115,6 +117,9 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 			r := s.Instances.At(key)
 			in, began := i.of(s, r.InstanceSpec, r.Claim), time.Now()
 			err := check.Check(ctx, in)
+			if err != nil && in.Holds.Since(began) {
+				return
+			}
 			load := i.loadOf(ctx, r, &series.timeouts, err, time.Since(began))
 			switch load {
 			case health.Busy:
@@ -146,6 +151,15 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 	}
 }
 
+// holdsOf returns nil unless the instance works on a mirror.
+func (i *instances) holdsOf(r *state.InstanceSpec) activate.Holds {
+	if !r.Mirrored || r.IsMirror() {
+		return nil
+	}
+	system := r.System
+	return func() time.Time { return syncer.LastHeld(i.cfg.Dir, system) }
+}
+
 // missesOthers reports whether an instance may be unhealthy because other nodes are out of reach. Without a leader,
 // State does not say which ones are.
 func (i *instances) missesOthers(s *state.State, r state.Instance) bool {
@@ -153,13 +167,13 @@ func (i *instances) missesOthers(s *state.State, r state.Instance) bool {
 }
 
 // askPatiently probes a failing instance once more, with the whole restart delay as the timeout. An instance that answers is slow, not
-// hung, and a restart would only add load. The result is ignored if the agent itself was delayed.
+// hung, and a restart would only add load. The result is ignored if the agent itself was delayed, or writes were held.
 func (i *instances) askPatiently(ctx context.Context, check activate.HealthChecker, in activate.Instance, after time.Duration) {
 	in.Spec.Health = new(*in.Spec.Health)
 	in.Spec.Health.Timeout = after
 	began := time.Now()
 	err := check.Check(ctx, in)
-	late := time.Since(began) > after+healthEvery
+	late := time.Since(began) > after+healthEvery || in.Holds.Since(began)
 	i.own.answered(in.ID, err != nil && !late && ctx.Err() == nil)
 	i.wake()
 }

@@ -101,6 +101,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	if !types.Runs(r.Spec.Type) && !plan.IsFirstEdition(r) { // only databases read it; clients in the first edition were told none
 		in.Credential = s.Credential(r.System, r.Service)
 	}
+	in.Holds = i.holdsOf(&r)
 	in.Spec.ServicesOnly = s.ServicesOnly(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed

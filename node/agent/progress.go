@@ -85,6 +85,9 @@ func (p *progress) overtime(ctx context.Context, age, deadline time.Duration) ti
 	if age < p.granted {
 		return p.granted - age
 	}
+	if left := p.instances.holdsOf(&p.of.InstanceSpec).Left(deadline); left > 0 {
+		return left
+	}
 	i, limit := p.instances, health.StartLimit(p.of.InstanceSpec, deadline)
 	if p.isAtLimit = age >= limit; p.isAtLimit {
 		return 0

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
@@ -122,8 +121,9 @@ func (v Volume) Forget() error {
 func (v Volume) Complete() error {
 	err := statedir.SyncTree(v.Dir())
 	if errors.Is(err, fs.ErrNotExist) { // the program has removed a file meanwhile
-		syscall.Sync()
-	} else if err != nil {
+		err = unlessMissing(statedir.SyncFileSystem(v.Dir()))
+	}
+	if err != nil {
 		return err
 	}
 	return v.Forget()
