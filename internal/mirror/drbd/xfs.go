@@ -29,7 +29,7 @@ var errNotMounted = errors.New("the mirrored disk is not mounted")
 var newerFeatures = []struct{ section, name string }{{"-i", "nrext64"}, {"-i", "exchange"}, {"-n", "parent"}, {"-m", "metadir"}}
 
 func makeXFS(ctx context.Context, path string, size int64) error {
-	args := []string{"-q", "-K", "-s", "size=4096", "-b", "size=4096", "-l", "size=64m", "-m", "crc=1,reflink=1,bigtime=1,rmapbt=0",
+	args := []string{"-q", "-K", "-s", "size=4096", "-b", "size=4096", "-l", "size=64m,agnum=0", "-m", "crc=1,reflink=1,bigtime=1,rmapbt=0",
 		"-d", fmt.Sprint("agsize=", min(size-smallestGroup, largestGroup))}
 	usage := fmt.Sprint(run(ctx, "mkfs.xfs"))
 	for _, feature := range newerFeatures {
