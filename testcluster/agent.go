@@ -215,7 +215,7 @@ func (n *Node) exec(h *host, l launch) error {
 	defer log.Close()
 	argv := l.argv(n)
 	fmt.Fprintf(log, "--- %s %s\n", time.Now().Format("15:04:05.000"), strings.Join(argv, " "))
-	env := agentEnv()
+	env := n.machine.environment()
 	if h.group != nil {
 		env = append(env, testkit.SharedMachine+"="+testkit.OwnGroups)
 	}

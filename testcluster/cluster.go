@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/fakedrbd"
+
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -34,6 +36,7 @@ type Cluster struct {
 	release  func()
 	started  time.Time
 	observer *Observer
+	drbd     *fakedrbd.World
 	nodes    []*Node
 }
 
@@ -51,6 +54,7 @@ type config struct {
 	invariants bool
 	cgroups    bool
 	syncs      bool
+	fakeDRBD   bool
 	ext4       bool // the disk is one; else it is in memory
 
 	guests, guestMegabytes int
@@ -119,6 +123,9 @@ func New(t testing.TB, n int, options ...Option) *Cluster {
 	}
 	if c.config.ext4 {
 		requireExt4(t)
+	}
+	if c.config.fakeDRBD {
+		c.drbd = fakedrbd.New(t)
 	}
 	processors.admit(t)
 	c.started = time.Now()
@@ -203,6 +210,9 @@ func (c *Cluster) open(n int) (err error) {
 	}
 	for _, node := range c.nodes[max(n-c.config.guests, 0):] {
 		node.machine.guest = newGuest(node)
+	}
+	if c.config.fakeDRBD {
+		c.addFakeDRBD()
 	}
 	return c.each(c.nodes, func(n *Node) error { return n.machine.switchOn(n.Name) })
 }

@@ -17,15 +17,18 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/fakedrbd"
 )
 
 // machine is the machine of a node: a disk, a port of the switch and, while it is switched on, a host.
 type machine struct {
 	c      *Cluster
-	number int    // of its port on the switch
-	disk   string // the data directory, as the test sees it
-	etc    string // the directory that the node sees as /run/node/etc
-	guest  *guest // nil: the node runs on its host
+	number int               // of its port on the switch
+	disk   string            // the data directory, as the test sees it
+	etc    string            // the directory that the node sees as /run/node/etc
+	guest  *guest            // nil: the node runs on its host
+	drbd   *fakedrbd.Machine // nil without WithFakeDRBD
 
 	stall  atomic.Pointer[chan struct{}] // closed when the disk works again; nil: it works
 	broken atomic.Bool                   // every sync fails
@@ -148,14 +151,14 @@ func (m *machine) off() error {
 	if err := m.c.network.plug(m.number, false); err != nil {
 		return err
 	}
-	if m.c.config.ext4 { // first, because the end of a mount namespace syncs
-		if err := ext4Disk(m.disk).cutPower(); err != nil {
-			return err
+	m.cutPower(func() {
+		if m.c.config.ext4 { // first, because the end of a mount namespace syncs
+			err = ext4Disk(m.disk).cutPower()
 		}
-	}
-	m.forgetHost()
-	h.kill()
-	if m.c.config.ext4 {
+		m.forgetHost()
+		h.kill()
+	})
+	if m.c.config.ext4 && err == nil {
 		err = ext4Disk(m.disk).remount()
 	}
 	// The device dies with its namespace, but not at once, and its name must be free.
@@ -179,7 +182,7 @@ func (m *machine) destroy() error {
 		return nil
 	}
 	m.forgetHost()
-	h.kill()
+	m.cutPower(h.kill)
 	return h.group.remove()
 }
 
@@ -284,7 +287,7 @@ func (m *machine) run(ctx context.Context, spaces []space, program string, args,
 		return r
 	}
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(agentEnv(), env...)
+	cmd.Env = append(m.environment(), env...)
 	cmd.WaitDelay = 20 * time.Second // a concurrent fork of this process holds the pipes until its exec, which is late on a busy machine
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var stdout, stderr boundedBuffer

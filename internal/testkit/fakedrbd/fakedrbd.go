@@ -1,0 +1,186 @@
+//go:build linux
+
+// Package fakedrbd stands in for DRBD on a kernel that has only loop devices and XFS. The test's process plays the kernels
+// of all machines. A device is its loop device, and a resynchronisation takes no time. Data are copied when a pair parts or
+// its primary steps down, and writes are held by freezing the XFS. It uses no network, so it does not notice a partition.
+package fakedrbd
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+// RootVariable tells the driver where a Machine's directory is.
+const RootVariable = "ISONOMIA_TEST_DRBD_ROOT"
+
+// program is drbdsetup and drbdmeta. It passes its arguments on, and gets a line that is empty or an error.
+const program = `#!/bin/sh
+root=${0%/usr/sbin/*}
+mkfifo "$root/run/$$" && exec 9<>"$root/run/$$" || exit
+echo $$ "$@" >"$root/requests"
+read -r error <&9
+[ -z "$error" ] || { echo "$error" >&2; exit 11; }
+`
+
+// World has the machines whose disks can pair.
+type World struct {
+	t       testing.TB
+	serving sync.WaitGroup
+
+	mu       sync.Mutex // guards all machines and devices
+	machines []*Machine
+}
+
+// Machine is one kernel.
+type Machine struct {
+	world    *World
+	root     string
+	requests *os.File
+	outside  func(path string) string
+	devices  map[string]*device // by minor
+}
+
+// New skips the test if this machine cannot run the fake.
+func New(t testing.TB) *World {
+	t.Helper()
+	if _, err := exec.LookPath("mkfs.xfs"); err != nil {
+		testkit.Missing(t, "no fake of DRBD: %v", err)
+	}
+	if err := unix.Access("/dev/loop-control", unix.W_OK); err != nil {
+		testkit.Missing(t, "no fake of DRBD: /dev/loop-control: %v", err)
+	}
+	fd, err := unix.Fsopen("xfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		testkit.Missing(t, "no fake of DRBD: mount XFS: %v", err)
+	}
+	unix.Close(fd)
+	w := &World{t: t}
+	t.Cleanup(w.close)
+	return w
+}
+
+func (w *World) close() {
+	for _, m := range w.machines {
+		m.requests.Close()
+	}
+	w.serving.Wait()
+	for _, m := range w.machines {
+		m.CutPower(func() {})
+	}
+}
+
+// Add makes a machine in the directory root. outside says where this process sees a file of that machine.
+func (w *World) Add(root string, outside func(path string) string) *Machine {
+	w.t.Helper()
+	m := &Machine{world: w, root: root, outside: outside, devices: map[string]*device{}}
+	requests, err := m.install()
+	if err != nil {
+		w.t.Fatalf("make a fake of DRBD: %v", err)
+	}
+	w.change(func() { w.machines = append(w.machines, m) })
+	m.requests = requests
+	w.serving.Go(func() {
+		for lines := bufio.NewScanner(requests); lines.Scan(); {
+			words := strings.Fields(lines.Text())
+			m.answer(words[0], words[1:])
+		}
+	})
+	return m
+}
+
+func (m *Machine) install() (requests *os.File, err error) {
+	for _, dir := range []string{"usr/sbin", "proc", "dev", "run"} {
+		if err := os.MkdirAll(filepath.Join(m.root, dir), 0o755); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range []string{"drbdsetup", "drbdmeta"} {
+		if err := os.WriteFile(filepath.Join(m.root, "usr/sbin", name), []byte(program), 0o755); err != nil {
+			return nil, err
+		}
+	}
+	if err := unix.Mkfifo(m.root+"/requests", 0o600); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(m.root+"/requests", os.O_RDWR, 0)
+}
+
+func (m *Machine) answer(caller string, args []string) {
+	var refusal string
+	pipe := filepath.Join(m.root, "run", caller)
+	m.world.change(func() {
+		if _, err := os.Stat(pipe); err != nil {
+			return // it has asked before a power cut
+		}
+		if err := m.do(args); err != nil {
+			refusal = err.Error()
+		}
+	})
+	if reply, err := os.OpenFile(pipe, os.O_RDWR, 0); err == nil {
+		os.Remove(pipe)
+		fmt.Fprintln(reply, refusal)
+		reply.Close()
+	}
+}
+
+// CutPower ends the machine's devices. kill, which ends its processes, runs when none of them waits for a device.
+func (m *Machine) CutPower(kill func()) {
+	m.world.change(func() {
+		for _, d := range m.devices {
+			d.part()
+			d.crash()
+		}
+		kill()
+		for _, d := range m.devices {
+			d.remove()
+		}
+		left, _ := filepath.Glob(m.root + "/run/*")
+		for _, path := range left {
+			m.world.check(os.RemoveAll(path))
+		}
+	})
+}
+
+// change runs f, pairs the devices that look for each other, and shows the result in each /proc/drbd.
+func (w *World) change(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+	waiting := map[string]*device{} // by secret
+	for _, m := range w.machines {
+		for _, d := range m.devices {
+			if d.secret == "" || d.peer != nil {
+				continue
+			}
+			if other := waiting[d.secret]; other != nil && other.peer == nil {
+				meet(d, other)
+			}
+			waiting[d.secret] = d
+		}
+	}
+	for _, m := range w.machines {
+		text := "version: 8.4.11 (fake)\n"
+		for _, d := range m.devices {
+			text += d.String()
+		}
+		w.check(os.WriteFile(m.root+"/proc/next", []byte(text), 0o644))
+		w.check(os.Rename(m.root+"/proc/next", m.root+"/proc/drbd"))
+	}
+}
+
+func (w *World) check(err error) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) { // a test may wipe a machine
+		w.t.Errorf("the fake of DRBD: %v", err)
+	}
+}

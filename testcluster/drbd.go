@@ -1,0 +1,38 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/fakedrbd"
+)
+
+// WithFakeDRBD lets the nodes have mirrors on this machine's kernel. Package fakedrbd says what differs from the real thing.
+func WithFakeDRBD() Option { return func(c *config) { c.fakeDRBD = true } }
+
+const fakeDRBDDir = "/drbd" // in a node's etc
+
+func (c *Cluster) addFakeDRBD() {
+	for _, n := range c.nodes {
+		m := n.machine
+		m.drbd = c.drbd.Add(m.etc+fakeDRBDDir, func(path string) string { return m.disk + strings.TrimPrefix(path, dataDir) })
+	}
+}
+
+// environment is that of the machine's agent and commands.
+func (m *machine) environment() []string {
+	if m.drbd == nil {
+		return agentEnv()
+	}
+	return append(agentEnv(), fakedrbd.RootVariable+"="+etcDir+fakeDRBDDir)
+}
+
+// cutPower runs kill, which would otherwise wait for processes whose writes are held.
+func (m *machine) cutPower(kill func()) {
+	if m.drbd == nil {
+		kill()
+		return
+	}
+	m.drbd.CutPower(kill)
+}
