@@ -62,7 +62,7 @@ func (s slot) connect(ctx context.Context, secret string, follows bool) error {
 	answer, err := request(family, commandConnect, noMinor,
 		nested(attrContext, text(attrResource, s.resource()), address(attrOwn, s.own()), address(attrPeer, s.relay())),
 		nested(attrNet, number(attrProtocol, protocolC), text(attrSecret, secret), text(attrHMAC, "sha256"),
-			text(attrChecksums, "sha1"), // equal blocks, such as unused ones, are not sent
+			text(attrChecksums, "md5"), // equal blocks, such as unused ones, are not sent. Under emulation, SHA-1 takes six times as long
 			number(attrPingInterval, 1), number(attrPingTimeout, 40), number(attrConnectPause, 1), number(attrSocketCheck, 1),
 			number(attrBuffers, 4096), attribute(attrDiscardMyData, []byte{discard})))
 	if err != nil {
