@@ -92,15 +92,18 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 func inTheWay(in activate.Instance) error {
 	to, err := os.Readlink(target(in))
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR) && statedir.Place(in.StateDir).IsAway():
 		return nil
 	case err != nil:
 		return fmt.Errorf("target %q: something is there: %w", target(in), err)
-	case to != view(in):
+	case offMirror(to) != offMirror(view(in)):
 		return fmt.Errorf("target %q: a link to %q is there", target(in), to)
 	}
 	return nil
 }
+
+// offMirror returns the path that a file of a state has without a mirror.
+func offMirror(path string) string { return strings.Replace(path, types.MirroredStates+"/", "", 1) }
 
 // Create makes the state directories with the contents that the package gives them.
 func (m *Module) Create(_ context.Context, in activate.Instance) error {
@@ -277,6 +280,9 @@ func link(in activate.Instance, dirs []string, root, at string) error {
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
+	}
+	if statedir.Place(in.StateDir).IsAway() {
+		return m.Deactivate(in)
 	}
 	if inTheWay(in) == nil { // somebody else's stays
 		if err := targetLink(in).Remove(); err != nil {

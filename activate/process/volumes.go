@@ -69,11 +69,13 @@ func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.U
 	if _, err := os.Lstat(v.dir()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	fresh, shift := filepath.Join(workOf(in), "volume"), uint32(0)
+	beside := v.stored.In.Notes() // on the volume's file system, and closed to services
+	defer os.Remove(beside)       // if it is empty
+	fresh, shift := filepath.Join(beside, "seed"), uint32(0)
 	if isContainer(in) {
 		shift = oci.DiskBase
 	}
-	err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), give(fresh, user))
+	err := cmp.Or(os.MkdirAll(beside, 0o700), os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), give(fresh, user))
 	if err == nil && !v.NoSeed {
 		err = files.CopyTo(fresh, v.At, shift)
 	}

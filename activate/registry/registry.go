@@ -133,6 +133,18 @@ func (l *Registry) Forget(in activate.Instance) error {
 	return errors.Join(l.remove(l.active(in)), l.Deleted(in))
 }
 
+// ForgetIn removes the marks of all states in a directory.
+func (l *Registry) ForgetIn(states string) error {
+	active, err := l.Active()
+	garbage, failed := l.entries("garbage")
+	for _, e := range slices.Concat(active, garbage) {
+		if filepath.Dir(e.StateDir) == states {
+			err = errors.Join(err, l.Forget(e.Instance()))
+		}
+	}
+	return errors.Join(err, failed)
+}
+
 // Active returns the active components, in the order of instance ids. A malformed file is an error.
 func (l *Registry) Active() ([]Entry, error) { return l.entries("activated") }
 

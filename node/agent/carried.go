@@ -32,9 +32,9 @@ func (i *instances) carrierSockets(carrier string) string {
 }
 
 // restoreEpoch returns the epoch for the marker of a restore in place. A carried database returns to a node without the load that
-// ends an old marker, and finishing that restore would undo all writes since the failover.
+// ends an old marker, and finishing that restore would undo all writes since the failover. A mirror has the marker itself.
 func restoreEpoch(s *state.State, r state.Instance) uint64 {
-	if r.Carrier == "" {
+	if r.Server() == "" {
 		return 0
 	}
 	return s.Custody.At(r.CustodyKey()).Epoch

@@ -23,6 +23,7 @@ func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ da
 	from := state.InstanceSpec{Node: r.Node, Managed: true, Spec: state.Spec{UID: r.Spec.UID}}
 	from.System, from.Service, from.Container = state.SplitCustodyKey(component)
 	from.Spec.Type = from.Container
+	from.Carrier = s.Custody.At(component).Carrier
 	t, err := i.target(from, i.of(s, from, 0))
 	return t, err == nil, err
 }

@@ -328,13 +328,21 @@ func (i *instances) sweep(ctx context.Context) {
 
 // stage returns the stage of a service.
 func (i *instances) stage(r state.InstanceSpec) data.Stage {
+	if r.OnMirror() {
+		return data.Stage(filepath.Join(i.dir.mirrored(r.System, mirroredStages), r.Service))
+	}
 	return data.Stage(i.dir.stage(r.System, r.Service))
 }
 
 // target returns what it takes to work on a state. in is r as its module knows it.
 func (i *instances) target(r state.InstanceSpec, in activate.Instance) (data.Target, error) {
 	m, err := i.modules.stateful(r.Spec.Type)
-	return data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}, cmp.Or(err, i.checkModule(in))
+	t := data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}
+	if r.OnMirror() {
+		t.Mirror = &data.Mirror{Dumps: data.Stage(i.dir.stage(r.System, r.Service)),
+			MakeRoom: func(ctx context.Context, bytes int64) error { return i.replication.MakeRoom(ctx, r.System, bytes) }}
+	}
+	return t, cmp.Or(err, i.checkModule(in))
 }
 
 // dump puts the state of an instance into the store.
@@ -342,6 +350,9 @@ func (i *instances) dump(ctx context.Context, s *state.State, r state.Instance, 
 	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
 		return data.Dumped{}, err
+	}
+	if users == data.Running && i.isOutOfReach(r.InstanceSpec) {
+		return data.Dumped{}, errOutOfReach
 	}
 	if users == data.Ended {
 		defer i.oneOffs.exclude(r.System, r.Service)()

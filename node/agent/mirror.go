@@ -43,6 +43,7 @@ func (m mirrorModule) Observe(context.Context) ([]activate.Running, error) {
 func (a *Agent) mirrorConfig() replication.MirrorConfig {
 	return replication.MirrorConfig{
 		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killMirrored, Prefetch: a.instances.prefetchMirrored, KeepStrays: a.keepMirrorStrays,
+		Mounting: a.instances.forgetMirrored,
 		Changed: func() {
 			for _, m := range a.modules {
 				m.changed()

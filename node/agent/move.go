@@ -162,6 +162,9 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 
 // stopPatiently is stop for a save or a restore, which has only a few attempts.
 func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.Instance) error {
+	if err := i.awaitMirror(ctx, s, r); err != nil {
+		return err
+	}
 	return i.patiently(ctx, s, r, func() error { return i.stopForData(ctx, s, r) })
 }
 

@@ -147,11 +147,15 @@ func (i *instances) dataDirs(s *state.State, r state.Instance) (dirs []startup.D
 
 func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 	paths := []string{i.dir.stateOf(r.InstanceSpec)}
+	stateOf := i.dir.state
+	if r.Mirrored {
+		stateOf = i.dir.mirrored
+	}
 	for _, name := range filesOf(s, r)[1:] {
 		mounts := slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared != name.service })
 		hasData := func(b state.Bind) bool { return !b.ReadOnly && !health.IsLogDirectory(b.At) }
 		if len(mounts) == 0 || slices.ContainsFunc(mounts, hasData) {
-			paths = append(paths, i.dir.state(name.system, name.service))
+			paths = append(paths, stateOf(name.system, name.service))
 		}
 	}
 	for _, mount := range r.Spec.Launch.Writes() {

@@ -66,7 +66,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 
 // prepareLoad does what it can of a restore before anything stops. The error is disk.IsFull if there is no room.
 func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) error {
-	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil {
+	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil || a.instances.isOutOfReach(r) {
 		return err
 	}
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))

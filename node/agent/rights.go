@@ -149,7 +149,7 @@ func (i *instances) parkFormer(ctx context.Context, s *state.State, r state.Inst
 	if r.Spec.UID == 0 || !slices.ContainsFunc(systems, func(e os.DirEntry) bool { return e.Name() != r.System }) {
 		return nil
 	}
-	owned, err := i.owners.Join(ctx, func() (map[int][]stateName, error) { return statesByOwner(i.dir), nil })
+	owned, err := i.owners.Join(ctx, i.ownersOfStates)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -148,6 +149,9 @@ const stillFor = 20 * time.Second
 func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writers []string, f func(thaws time.Time)) (pause time.Duration, err error) {
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
+	}
+	if slices.ContainsFunc(stores, func(r state.Instance) bool { return a.instances.isOutOfReach(r.InstanceSpec) }) {
+		return 0, errOutOfReach // a program does not freeze while it waits for the disk
 	}
 	var held []string
 	let := context.WithoutCancel(ctx)

@@ -27,10 +27,19 @@ func (p paths) stateOf(r state.InstanceSpec) string {
 		return p.state(r.System, r.Service+serverMark+r.Spec.Type)
 	}
 	if r.OnMirror() {
-		return filepath.Join(string(p), types.MirroredStatePath(r.System, r.Service))
+		return p.mirrored(r.System, r.Service)
 	}
 	return p.state(r.System, r.Service)
 }
+
+// mirrored is state for a service on its system's mirror.
+func (p paths) mirrored(system, service string) string {
+	return filepath.Join(string(p), types.MirroredStatePath(system, service))
+}
+
+// mirroredStages is the directory among a mirror's states that has their stages. So a load is a rename, and an unfinished restore
+// follows the disk to its next node.
+const mirroredStages = ".stage"
 
 // server returns the state directory of a server that replicates, by the key of its custody.
 func (p paths) server(component string) string {

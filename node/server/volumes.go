@@ -138,7 +138,22 @@ func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c
 }
 
 func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
-	return c.Orphans(volumes.StateDir(filepath.Join(n.dir, types.StatePath(c.System, c.Service))))
+	s := n.fsm.State()
+	mirrored := map[string]bool{}
+	for _, component := range s.Carried(state.MirrorKey(c.System)) {
+		_, service, _ := state.SplitCustodyKey(component)
+		mirrored[service] = true
+	}
+	for _, binds := range [][]state.Bind{c.Old, c.New, c.Others} { // where their files are now
+		for i := range binds {
+			binds[i].Mirrored = mirrored[binds[i].Shared]
+		}
+	}
+	dir := types.StatePath(c.System, c.Service)
+	if mirrored[c.Service] {
+		dir = types.MirroredStatePath(c.System, c.Service)
+	}
+	return c.Orphans(volumes.StateDir(filepath.Join(n.dir, dir)))
 }
 
 func (n *deploys) answerOrphans(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {

@@ -19,7 +19,7 @@ type Finish = func(context.Context) (Dumped, error)
 // Capture fixes the state of a target whose writers are paused. They may go on before Finish, which does all that can wait.
 // The pause is short if a Dump has just made a warm copy.
 func (d *Store) Capture(ctx context.Context, s *state.State, t Target) (Finish, error) {
-	unlock := d.stages.Lock(string(t.Stage))
+	unlock := d.stages.Lock(string(t.dumps()))
 	finish, err := d.capture(ctx, s, t)
 	if err != nil {
 		unlock()

@@ -33,6 +33,9 @@ func CheckConversion(ctx context.Context, from, to Target) error {
 // Convert replaces the state of a stopped target with a copy of another's. Each is a volume or an activate.VolumeServer.
 func (d *Store) Convert(ctx context.Context, from, to Target) error {
 	defer d.stages.Lock(string(to.Stage))()
+	if err := to.growFor(ctx, disk.Used(ctx, from.Instance.StateDir), 0); err != nil {
+		return err
+	}
 	dir, err := to.Stage.empty("converted")
 	if err != nil {
 		return err

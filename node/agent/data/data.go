@@ -79,6 +79,7 @@ type Target struct {
 	Instance activate.Instance // Spec as Module knows it
 	Module   activate.Stateful
 	Stage    Stage
+	Mirror   *Mirror // nil unless the state and Stage lie on one
 	// Omit and Salvage are those of activate.Payload.
 	Omit    func(what string)
 	Salvage bool

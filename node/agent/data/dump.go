@@ -71,7 +71,7 @@ func (d *Store) DumpTo(ctx context.Context, s *state.State, t Target, node strin
 // dump puts the state of a target into the store of a node; "": this one.
 func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users, to string) (Dumped, error) {
 	d.UseKey(s)
-	defer d.stages.Lock(string(t.Stage))()
+	defer d.stages.Lock(string(t.dumps()))()
 	if module, streams := t.Module.(activate.StreamDumper); streams && to == "" {
 		return d.dumpStream(ctx, s, t, module, users)
 	}
@@ -89,7 +89,7 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 // DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
 func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(activate.Instance) (activate.Payload, error)) (Dumped, error) {
 	d.UseKey(s)
-	defer d.stages.Lock(string(t.Stage))()
+	defer d.stages.Lock(string(t.dumps()))()
 	p, err := raw(t.Instance)
 	if err != nil {
 		return Dumped{}, err
@@ -190,7 +190,7 @@ func (d *Store) putFacts(ctx context.Context, t Target, facts map[string]string,
 	if err != nil {
 		return "", err
 	}
-	dir, err := t.Stage.empty("facts")
+	dir, err := t.dumps().empty("facts")
 	if err != nil {
 		return "", err
 	}

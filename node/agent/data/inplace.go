@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,10 @@ func (d *Store) PrepareLoad(ctx context.Context, t Target, snap state.Snapshot) 
 
 // needsPlace reports whether a snapshot fits only in place of the present files.
 func (d *Store) needsPlace(ctx context.Context, t Target, snap state.Snapshot) (bool, error) {
+	var cramped error
+	if t.Mirror != nil {
+		cramped = t.growFor(ctx, d.Room(ctx, snap), snap.Files)
+	}
 	err := d.RoomFor(ctx, t.Stage, snap)
 	if !disk.IsFull(err) {
 		return false, err
@@ -70,7 +75,13 @@ func (d *Store) needsPlace(ctx context.Context, t Target, snap state.Snapshot) (
 	if disk.RoomFor(stage, need) == nil {
 		return false, nil
 	}
-	return true, disk.RoomFor(stage, max(need-present, 0))
+	if cramped != nil {
+		cramped = t.growFor(ctx, need-present, 0)
+	}
+	if err := disk.RoomFor(stage, max(need-present, 0)); err != nil {
+		return true, cmp.Or(cramped, err)
+	}
+	return true, nil
 }
 
 // makeWay begins a restore in place if it must. The snapshot has been read through by then.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 )
@@ -40,7 +41,7 @@ func (s Stage) PutReceipt(x reconcile.Receipt) error {
 // DiscardReceipt removes the receipt for good, if there is one.
 func (s Stage) DiscardReceipt() error {
 	path := filepath.Join(string(s), receiptFile)
-	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) { // Remove would fail on a read-only disk
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || statedir.Place(s).IsAway() { // Remove would fail on a read-only disk
 		return nil
 	}
 	if err := os.Remove(path); err != nil {

@@ -63,7 +63,7 @@ type destination struct {
 func (d *Store) place(ctx context.Context, s *state.State, t Target, p source, users Users, salvage bool) (Dumped, error) {
 	component := t.Spec.CustodyKey()
 	warm, _ := d.warmCopyOf(component)
-	space, err := disk.SpaceAt(string(t.Stage))
+	space, err := disk.SpaceAt(string(t.dumps()))
 	if err != nil {
 		return Dumped{}, err
 	}

@@ -124,7 +124,7 @@ func (d *Store) putHere(ctx context.Context, s *state.State, t Target, p source,
 	if users == Ended {
 		return d.put(ctx, s, t, p, users, here)
 	}
-	err = withinBudget(ctx, string(t.Stage), nil, func(ctx context.Context) (err error) {
+	err = withinBudget(ctx, string(t.dumps()), nil, func(ctx context.Context) (err error) {
 		out, err = d.put(ctx, s, t, p, users, here)
 		return err
 	})

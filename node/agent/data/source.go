@@ -21,7 +21,7 @@ type source struct {
 // sourceOf has a module dump its state. The caller must release it.
 func (d *Store) sourceOf(ctx context.Context, s *state.State, t Target, users Users) (from source, err error) {
 	if module, ok := t.Module.(statedir.Locator); ok && users != Ended {
-		if _, err := t.Stage.path("dump"); err != nil { // room is measured at the stage
+		if _, err := t.dumps().path("dump"); err != nil { // room is measured at the stage
 			return source{}, err
 		}
 		if from.Payload, from.describe, err = module.Locate(ctx, t.Instance, false); err != nil {
@@ -29,7 +29,7 @@ func (d *Store) sourceOf(ctx context.Context, s *state.State, t Target, users Us
 		}
 		return from, nil
 	}
-	if from.staged, err = t.Stage.empty("dump"); err != nil {
+	if from.staged, err = t.dumps().empty("dump"); err != nil {
 		return source{}, err
 	}
 	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk

@@ -28,6 +28,8 @@ type MirrorConfig struct {
 	Addresses func(node string) []string
 	// Kill sends SIGKILL to the programs that use a system's mirror. It does not wait for those whose writes are held.
 	Kill func(_ context.Context, system string)
+	// Mounting is called before a disk is mounted.
+	Mounting func(system string)
 	// Changed is called when a disk has been mounted or unmounted.
 	Changed func()
 	// Prefetch brings the packages here that the programs on a system's mirror would need.
@@ -315,6 +317,12 @@ func (m *Manager) statusOf(system string) (status drbd.Status) {
 
 // Held reports whether the writes to a system's mirror wait now.
 func (m *Manager) Held(system string) bool { return m.statusOf(system).Held }
+
+// Usable reports whether a system's mirror is mounted here, and would keep nobody waiting.
+func (m *Manager) Usable(system string) bool {
+	status := m.statusOf(system)
+	return status.Mounted && !status.Held
+}
 
 // Paired reports whether a system's mirror has its primary here, connected to its replica. That is not promoted before it has disconnected.
 func (m *Manager) Paired(system string) bool {

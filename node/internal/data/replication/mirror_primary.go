@@ -102,6 +102,7 @@ func (x *mirror) promote(ctx context.Context, isUnused bool) error {
 	defer x.cfg.Mirror.Changed()
 	defer x.changing.Store(false)
 	defer x.opening.Store(false)
+	x.cfg.Mirror.Mounting(x.system)
 	if err := x.up(ctx); err != nil {
 		return err
 	}
