@@ -8,9 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Directory is the common part of the modules whose state is a directory: its marks and its statedir.Place.
@@ -23,14 +27,33 @@ func (d Directory) Present(in activate.Instance) (bool, error) {
 }
 
 // Observe returns the active instances whose states are live. After an interrupted Stop, the caller must start or stop the state again.
-func (d Directory) Observe(context.Context) ([]activate.Running, error) {
+func (d Directory) Observe(ctx context.Context) ([]activate.Running, error) {
+	ctx, cancel := context.WithTimeout(ctx, mirrorPatience)
+	defer cancel()
 	return d.Running(func(e Entry) (bool, error) {
-		if statedir.Place(e.StateDir).IsAway() {
-			return false, nil
+		place := statedir.Place(e.StateDir)
+		if strings.Contains(e.StateDir, types.MirroredStates) {
+			return isLiveOnMirror(ctx, place), nil
 		}
-		_, live, err := statedir.Place(e.StateDir).Find()
+		_, live, err := place.Find()
 		return live, err
 	})
+}
+
+const mirrorPatience = 500 * time.Millisecond
+
+// mirrorLooks has a *wait.Coalesced[bool] for each place, so that a held disk costs it only one thread.
+var mirrorLooks sync.Map
+
+// isLiveOnMirror keeps one disk from holding up or failing the observation of all states. A state on a disk that does not answer
+// counts as live; one on a disk that is away or shut down does not.
+func isLiveOnMirror(ctx context.Context, place statedir.Place) bool {
+	looks, _ := mirrorLooks.LoadOrStore(place, new(wait.Coalesced[bool]))
+	live, unanswered := looks.(*wait.Coalesced[bool]).Join(ctx, func() (bool, error) {
+		_, live, _ := place.Find()
+		return live, nil
+	})
+	return live || unanswered != nil
 }
 
 // Make replaces the state with the directory that fill creates. It stays marked as garbage until Open. If shared is
