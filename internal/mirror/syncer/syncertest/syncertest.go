@@ -66,10 +66,10 @@ func (d *Disk) unmount() {
 // Fail loses all that was not synced.
 func (d *Disk) Fail() { d.must(d.run(`xfs_io -x -c shutdown "$0"`)) }
 
-// Remount ends this mount, and begins another.
+// Remount ends this mount, and mounts a copy of the disk. A mount namespace of another test may keep the old one alive.
 func (d *Disk) Remount() {
 	d.unmount()
-	d.must(d.run(`mount -o loop "$0.img" "$0"`))
+	d.must(d.run(`cp --sparse=always "$0.img" "$0.copy" && mv "$0.copy" "$0.img" && mount -o loop,nouuid "$0.img" "$0"`))
 	d.Ensure()
 }
 
