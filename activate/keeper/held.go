@@ -15,7 +15,7 @@ import (
 
 // wasHeld reports whether the mirror of a start's system has held writes within the last span. No lock may be held.
 func (k *keeper) wasHeld(in *instance, span time.Duration) bool {
-	return time.Since(syncer.LastHeld(k.home.dir, in.spec.System)) <= span
+	return in.spec.System != "" && time.Since(syncer.LastHeld(k.home.dir, in.spec.System)) <= span
 }
 
 // prefetch has the kernel read what the fork will need of a state. So a held disk delays this start alone, and not the thread
