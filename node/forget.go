@@ -1,7 +1,16 @@
 package node
 
 import (
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
@@ -12,4 +21,15 @@ func ForgetSecrets(dir string) error {
 		return nil // the agent had no place for them either
 	}
 	return durable.RemoveAll(memory)
+}
+
+// CloseMirrors ends the devices, mounts and processes of a node's mirrors, and keeps their files. Its agent has ended for good.
+func CloseMirrors(dir string) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	for _, d := range drbd.Below(dir) {
+		system := filepath.Base(filepath.Dir(d.Dir))
+		err = errors.Join(err, syncer.Kill(dir, system), d.Close(ctx))
+	}
+	return errors.Join(err, detached.KillAll(handoff.Dir(dir)))
 }

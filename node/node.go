@@ -442,6 +442,7 @@ func (n *Node) serve(told context.Context) error {
 	}
 	if errors.Is(err, errLeft) || errors.Is(err, errRemoved) {
 		n.logClose("services", n.retire())
+		n.logClose("mirrors", CloseMirrors(n.cfg.Dir))
 		return nil
 	}
 	n.end(told)

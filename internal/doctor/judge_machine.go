@@ -72,6 +72,7 @@ func (j *judge) machine(m Machine) {
 		}
 	}
 	j.containers(m.Containers)
+	j.mirror(m)
 	j.limits(m)
 	switch {
 	case m.ClockErr != nil:
@@ -80,6 +81,16 @@ func (j *judge) machine(m Machine) {
 		j.addf(CodeClock, OK, "the clock is synchronised")
 	default:
 		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As it drifts, schedules shift and merged logs mislead.", syncClock)
+	}
+}
+
+// mirror does not warn, because most nodes have no use for one.
+func (j *judge) mirror(m Machine) {
+	switch err, tried := m.Features[CodeMirror]; {
+	case err != nil:
+		j.addf(CodeMirror, Note, "this machine cannot have a mirror: %v", err)
+	case tried:
+		j.addf(CodeMirror, OK, "DRBD loads, so volumes can be mirrored")
 	}
 }
 

@@ -22,6 +22,7 @@ const (
 	CodeLimits      Code = "limits"
 	CodePortMap     Code = "port_mapping"
 	CodeClosedPorts Code = "closed_ports"
+	CodeMirror      Code = "mirror"
 	CodeSecrets     Code = "secrets_dir"
 	CodeOpenFiles   Code = "open_files"
 	CodeUDPBuffers  Code = "udp_buffers"

@@ -47,6 +47,8 @@ func (e Equipment) missingOn(n state.Node) (packages []string) {
 		packages = append(packages, ospackage.Runtime)
 	case e.postgreSQL && len(types.Installations(n.Attributes)) == 0:
 		packages = append(packages, ospackage.PostgreSQL)
+	case e.serviceType == types.Mirror && lacksMirrorPackages(n):
+		packages = append(packages, mirrorPackages...)
 	case packageOfType[e.serviceType] != "" && !slices.Contains(strings.Split(n.Attributes[state.AttrModules], ","), e.serviceType):
 		packages = append(packages, packageOfType[e.serviceType])
 	}

@@ -51,6 +51,7 @@ func nodeInfo(m *config.Model, n state.Node) NodeInfo {
 	delete(info.Attributes, state.AttrNetwork)
 	delete(info.Attributes, state.AttrDiskOutlook)
 	delete(info.Attributes, state.AttrRuntime)
+	delete(info.Attributes, AttrNoMirror)
 	delete(info.Attributes, types.AttrPostgreSQL)
 	if m != nil {
 		info.add(m.Inventory[n.Name], FromGenerator)

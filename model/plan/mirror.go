@@ -1,8 +1,10 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -11,6 +13,15 @@ import (
 )
 
 // This file has what sets a mirror apart from other servers with replicas.
+
+// AttrNoMirror says why a node cannot have a mirror although it has the mirrorPackages. Models do not see it.
+const AttrNoMirror = "isonomia_no_mirror"
+
+var mirrorPackages = []string{"drbd-utils", "xfsprogs"}
+
+func lacksMirrorPackages(n state.Node) bool {
+	return n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, types.Mirror) && n.Attributes[AttrNoMirror] == ""
+}
 
 // mirroredBinds returns the binds of a service whose shared volumes lie on the mirror.
 func mirroredBinds(binds state.Binds) state.Binds {
@@ -32,7 +43,7 @@ func (c *composer) cannotMirror(s *config.Service, id string) string {
 		return ""
 	}
 	if n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, types.Mirror) {
-		return "it has no DRBD: install drbd-utils and xfsprogs there, or see isonomia doctor"
+		return cmp.Or(n.Attributes[AttrNoMirror], "it has no DRBD: a mirror needs the packages "+strings.Join(mirrorPackages, " and ")+", and an agent that runs as root")
 	}
 	size := budget.MirrorSize(c.mirroredBytes())
 	if disk, known := diskOf(n); known && disk.Free < size && !c.in.isThere(s, id) {

@@ -21,6 +21,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
 	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -44,6 +46,9 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	out[state.AttrServerVersions] = cmp.Or(announced[state.AttrServerVersions], state.None) // until the agent has asked them
 	maps.Copy(out, agent.Installations(context.Background()))
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
+	if err := drbd.Installed(); err != nil && len(drbd.MissingPackages()) == 0 {
+		out[plan.AttrNoMirror] = err.Error()
+	}
 	if total, err := memory(); err == nil {
 		out[state.AttrMemory] = strconv.FormatUint(roundSize(withinLimit(total, uint64(capacity.Memory()), announced[state.AttrMemory]), sizeDigits), 10)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node"
 )
 
@@ -56,6 +57,9 @@ func (i *installer) stopAll(ctx context.Context) error {
 	}
 	if node.FindAgent(i.cfg.Dir).Runs || !child.Sweep(i.cfg.Dir, commandTimeout) {
 		return errors.New("its agent or its keeper still runs")
+	}
+	if err := node.CloseMirrors(i.cfg.Dir); err != nil {
+		return err
 	}
 	_ = os.Unsetenv("XDG_RUNTIME_DIR") // it is this login's, and the unit had none
 	return node.ForgetSecrets(i.cfg.Dir)
@@ -109,11 +113,16 @@ func whyKeep(dir string) string {
 	}
 	below := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace(dir) + "/"
 	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) {
+		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) && !isMirror(fields[1]) {
 			return "a file system is mounted at " + fields[1]
 		}
 	}
 	return ""
+}
+
+// isMirror reports whether a mount is one that stopAll ends.
+func isMirror(mountPoint string) bool {
+	return strings.HasSuffix(mountPoint, "/"+filepath.Dir(types.MirroredStates))
 }
 
 // deleteData removes the node's key last, for whyKeep knows the directory by it.

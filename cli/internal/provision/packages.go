@@ -55,10 +55,24 @@ func (a *adding) installPackages(m *machine) error {
 	}
 	a.sayf(m, "installing %s with %s", strings.Join(m.packages, ", "), m.facts.PackageManager)
 	_, err := m.call(Request{Op: OpPackages, Packages: m.packages})
+	if err == nil && slices.Contains(m.packages, "drbd-utils") {
+		err = a.tryMirror(m)
+	}
 	if err != nil || !namesRuntime(m.packages) {
 		return err
 	}
 	return a.tryContainer(m)
+}
+
+// tryMirror warns if DRBD's programs were not all that a machine lacked.
+func (a *adding) tryMirror(m *machine) error {
+	reply, err := m.call(Request{Op: OpDoctor})
+	for _, f := range reply.Findings {
+		if f.Code == doctor.CodeMirror && f.Status != doctor.OK {
+			a.warn(m, f.Message)
+		}
+	}
+	return err
 }
 
 // tryContainer warns if a machine runs no container with the runtime that it has just got.

@@ -8,6 +8,7 @@ package detached
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -121,6 +123,18 @@ func (s Socket) Kill() error {
 	}
 	os.Remove(s.Path()) // a thread that waits for a disk keeps the socket open
 	return nil
+}
+
+// KillAll kills the processes that have their sockets in a directory.
+func KillAll(dir string) (err error) {
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		digits, kind, _ := strings.Cut(entry.Name(), ".")
+		if tag, _ := hex.DecodeString(digits); len(tag) == len(Tag{}) && entry.Type() == os.ModeSocket {
+			err = errors.Join(err, Socket{Dir: dir, Kind: kind, Tag: Tag(tag)}.Kill())
+		}
+	}
+	return err
 }
 
 func killPeer(c *net.UnixConn) error {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
@@ -45,6 +46,28 @@ func (d Disk) Abandon(ctx context.Context) error {
 	})
 }
 
+// Below returns the disks in a directory that have been used since the machine booted.
+func Below(dir string) (disks []Disk) {
+	links, _ := filepath.Glob(filepath.Join(rooted(runDir), "*"+linkSuffix))
+	for _, link := range links {
+		if owner, _ := os.Readlink(filepath.Join(link, ownerLink)); strings.HasPrefix(owner, filepath.Clean(dir)+"/") {
+			disks = append(disks, Disk{Dir: owner, Name: strings.TrimSuffix(filepath.Base(link), linkSuffix)})
+		}
+	}
+	return disks
+}
+
+// Close leaves nothing of a disk but Dir, whatever its state. Its users have ended.
+func (d Disk) Close(ctx context.Context) error {
+	orderly, cancel := context.WithTimeout(ctx, 6*closePatience)
+	defer cancel()
+	_ = d.Demote(orderly) // if it fails, what was not synced is lost
+	if err := d.Abandon(ctx); err != nil {
+		return err
+	}
+	return d.releaseSlot()
+}
+
 // leaveSlot parts from a device that somebody keeps open. It has neither files nor a peer, and fails all I/O.
 func (d Disk) leaveSlot(s slot) error {
 	errBusy := fmt.Errorf("abandon %s: the disk below it does not answer", d.Name)
@@ -66,7 +89,7 @@ func reapAbandoned(ctx context.Context) {
 			continue
 		}
 		if s := slot(port); s.remove(ctx) == nil {
-			os.Remove(s.dir())
+			os.RemoveAll(s.dir())
 		} else {
 			_ = s.set(markAbandoned) // otherwise it stays until the next boot
 		}

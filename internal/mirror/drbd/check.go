@@ -17,7 +17,7 @@ func Installed() error {
 		return errors.New("its agent does not run as root")
 	}
 	var reasons []string
-	if missing := missingPackages(); len(missing) > 0 {
+	if missing := MissingPackages(); len(missing) > 0 {
 		reasons = append(reasons, "install "+strings.Join(missing, " and "))
 	}
 	if err := checkKernel(); err != nil {
@@ -45,7 +45,8 @@ func Check(ctx context.Context) error {
 	return checkKernel()
 }
 
-func missingPackages() (missing []string) {
+// MissingPackages returns the distribution's packages that a mirror needs and this machine lacks.
+func MissingPackages() (missing []string) {
 	for _, need := range []struct{ program, from string }{{"drbdsetup", "drbd-utils"}, {"mkfs.xfs", "xfsprogs"}} {
 		if _, err := lookPath(need.program); err != nil {
 			missing = append(missing, need.from)

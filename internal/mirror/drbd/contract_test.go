@@ -171,9 +171,12 @@ func (p *pair) depose() {
 }
 
 func (p *pair) readAndDelete() {
-	p.ok(p.primary.Demote(p.ctx))
-	p.ok(p.primary.Down(p.ctx))
-	p.ok(p.secondary.Down(p.ctx))
+	p.twice(p.primary.Close)
+	left := Below(filepath.Dir(p.primary.Dir))
+	if len(left) != 1 || left[0] != p.secondary {
+		p.Fatalf("still open: %v", left)
+	}
+	p.twice(p.secondary.Close)
 	if *onKernel {
 		p.ok(run(p.ctx, "cmp", p.primary.dataFile(), p.secondary.dataFile()))
 	}

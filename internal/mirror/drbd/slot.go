@@ -24,6 +24,8 @@ const (
 	lastSlot  slot = 986
 
 	minorOffset = 47000 // far from the minors that people choose
+	linkSuffix  = ".disk"
+	ownerLink   = ".owner" // in a slot's directory, to its Disk.Dir
 	runDir      = "/run/isonomia-drbd"
 )
 
@@ -35,7 +37,7 @@ func (s slot) minor() string         { return strconv.Itoa(minorOffset + int(s))
 func (s slot) resource() string      { return "isonomia-drbd" + s.minor() }
 func (s slot) path() string          { return rooted("/dev/drbd" + s.minor()) }
 func (s slot) dir() string           { return filepath.Join(rooted(runDir), strconv.Itoa(int(s))) }
-func (d Disk) link() string          { return filepath.Join(rooted(runDir), d.Name+".disk") }
+func (d Disk) link() string          { return filepath.Join(rooted(runDir), d.Name+linkSuffix) }
 
 // deviceNumber returns MAJOR:MINOR, or "" if there is no device.
 func (s slot) deviceNumber() string {
@@ -83,6 +85,9 @@ func (d Disk) claimSlot() (slot, error) {
 			return 0, err
 		}
 		if isFree(s.own()) && isFree(s.relay()) {
+			if err := os.Symlink(d.Dir, s.file(ownerLink)); err != nil {
+				return 0, err
+			}
 			return s, os.Symlink(filepath.Base(s.dir()), d.link())
 		}
 		os.Remove(s.dir())
@@ -158,7 +163,7 @@ func (s slot) remove(ctx context.Context) error {
 			return err
 		}
 	}
-	files, err := filepath.Glob(s.file("*"))
+	files, err := filepath.Glob(s.file("[^.]*"))
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package machine
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
@@ -24,6 +26,7 @@ func TryKernel(agent int) *doctor.Machine {
 		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: refusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
 	if m.Root {
 		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
+		m.Features[doctor.CodeMirror] = tryMirror()
 		if _, err := keeper.ContainerRuntime(); err != nil {
 			m.Containers = &doctor.Containers{Err: err, LacksRuntime: errors.Is(err, keeper.ErrNoRuntime)}
 		}
@@ -99,4 +102,11 @@ func udpBuffer() int {
 		return size
 	}
 	return min(enlarge(unix.SO_RCVBUF, unix.SO_RCVBUFFORCE), enlarge(unix.SO_SNDBUF, unix.SO_SNDBUFFORCE))
+}
+
+// tryMirror leaves the modules loaded, where DRBD's programs are installed.
+func tryMirror() error {
+	ctx, cancel := context.WithTimeout(context.Background(), doctor.Timeout)
+	defer cancel()
+	return drbd.Check(ctx)
 }
