@@ -18,6 +18,8 @@ const rootVariable = "ISONOMIA_TEST_DRBD_ROOT"
 
 const procFile = "/proc/drbd"
 
+func isFake() bool { return os.Getenv(rootVariable) != "" }
+
 func rooted(path string) string { return os.Getenv(rootVariable) + path }
 
 func searchPath() string {

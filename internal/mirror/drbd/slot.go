@@ -162,6 +162,9 @@ func (s slot) remove(ctx context.Context) error {
 		if err := s.inOrder(ctx, "down", s.resource()); err != nil {
 			return err
 		}
+		if !isFake() {
+			_ = s.openPort() // it may never have been closed
+		}
 	}
 	files, err := filepath.Glob(s.file("[^.]*"))
 	if err != nil {

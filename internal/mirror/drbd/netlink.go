@@ -1,0 +1,98 @@
+package drbd
+
+import (
+	"encoding/binary"
+	"errors"
+	"net/netip"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+var native = binary.NativeEndian
+
+func findFamily(name string) (uint16, error) {
+	answer, err := request(unix.GENL_ID_CTRL, unix.CTRL_CMD_GETFAMILY, text(unix.CTRL_ATTR_FAMILY_NAME, name))
+	if err != nil {
+		return 0, err
+	}
+	for len(answer) > unix.SizeofNlAttr {
+		if native.Uint16(answer[2:]) == unix.CTRL_ATTR_FAMILY_ID {
+			return native.Uint16(answer[unix.SizeofNlAttr:]), nil
+		}
+		answer = answer[aligned(int(native.Uint16(answer))):]
+	}
+	return 0, errors.New("the answer has no family")
+}
+
+// request returns what follows the generic header in the kernel's answer.
+func request(family uint16, command byte, parts ...[]byte) ([]byte, error) {
+	const version = 1
+	answer, err := exchange(unix.NETLINK_GENERIC, message(family, 0, []byte{command, version, 0, 0}, slices.Concat(parts...)))
+	if err != nil {
+		return nil, err
+	}
+	return answer[unix.GENL_HDRLEN:], nil
+}
+
+func message(kind, flags uint16, parts ...[]byte) []byte {
+	out := append(make([]byte, unix.SizeofNlMsghdr), slices.Concat(parts...)...)
+	native.PutUint32(out, uint32(len(out)))
+	native.PutUint16(out[4:], kind)
+	native.PutUint16(out[6:], flags|unix.NLM_F_REQUEST)
+	return out
+}
+
+// exchange returns the body of the first answer. If there is none, the error is EAGAIN.
+func exchange(protocol int, sent []byte) ([]byte, error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	if err := unix.Sendto(fd, sent, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return nil, err
+	}
+	buffer := make([]byte, 16<<10)
+	n, _, err := unix.Recvfrom(fd, buffer, unix.MSG_DONTWAIT) // the kernel has answered within Sendto
+	if err != nil {
+		return nil, err
+	}
+	messages, err := syscall.ParseNetlinkMessage(buffer[:n])
+	if err != nil {
+		return nil, err
+	}
+	if messages[0].Header.Type == unix.NLMSG_ERROR {
+		return nil, unix.Errno(-int32(native.Uint32(messages[0].Data)))
+	}
+	return messages[0].Data, nil
+}
+
+func aligned(length int) int { return (length + unix.NLA_ALIGNTO - 1) &^ (unix.NLA_ALIGNTO - 1) }
+
+func attribute(kind uint16, value []byte) []byte {
+	length := unix.SizeofNlAttr + len(value)
+	out := make([]byte, aligned(length))
+	native.PutUint16(out, uint16(length))
+	native.PutUint16(out[2:], kind)
+	copy(out[unix.SizeofNlAttr:], value)
+	return out
+}
+
+func nested(kind uint16, parts ...[]byte) []byte {
+	return attribute(kind|unix.NLA_F_NESTED, slices.Concat(parts...))
+}
+
+func text(kind uint16, value string) []byte { return attribute(kind, []byte(value+"\x00")) }
+func number(kind uint16, value uint32) []byte {
+	return attribute(kind, native.AppendUint32(nil, value))
+}
+
+func address(kind uint16, value netip.AddrPort) []byte {
+	sockaddr := make([]byte, unix.SizeofSockaddrInet4)
+	native.PutUint16(sockaddr, unix.AF_INET)
+	binary.BigEndian.PutUint16(sockaddr[2:], value.Port())
+	copy(sockaddr[4:], value.Addr().AsSlice())
+	return attribute(kind, sockaddr)
+}
