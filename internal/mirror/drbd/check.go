@@ -34,7 +34,7 @@ func Check(ctx context.Context) error {
 	if err := Installed(); err != nil {
 		return err
 	}
-	if !exists(rooted(procFile)) {
+	if !exists(rooted(procFile)) || !exists("/sys/fs/xfs") { // now, so that a failover need not load it
 		if err := run(ctx, "modprobe", "--all", "loop", "xfs", "drbd"); err != nil {
 			return err
 		}
