@@ -13,11 +13,11 @@ func newPromoteCommand(c *console) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "promote SERVICE",
-		Short: "Give a PostgreSQL server another primary",
-		Long: "Make another node the primary of a PostgreSQL server: the one with the best copy, or the one that --to names. The plan is\n" +
-			"shown, you are asked, and the command waits until the new primary serves.\n\n" +
+		Short: "Give a PostgreSQL server or a mirror another primary",
+		Long: "Make another node the primary of a PostgreSQL server or a mirror: the one with the best copy, or the one that --to names.\n" +
+			"Any mirrored service stands for its mirror. The plan is shown, you are asked, and the command waits for the new primary.\n\n" +
 			"A primary that works hands over in a switchover. One that does not work, or whose node is down, is replaced without its\n" +
-			"help. No acknowledged commit is lost, unless the plan says so.",
+			"help. No acknowledged write is lost, unless the plan says so.",
 		Example:           "  isonomia promote postgres --dry-run\n  isonomia promote postgres --to n2",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,

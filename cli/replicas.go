@@ -28,11 +28,35 @@ func replicaNote(x api.Replica) string {
 		parts = append(parts, x.Reason)
 	}
 	switch {
-	case x.Lag == nil:
+	case x.Lag == nil || x.Mirror: // its Reason has the progress
 	case x.Lag.Bytes == 0:
 		parts = append(parts, "no lag")
 	default:
 		parts = append(parts, fmt.Sprintf("lag %s, %v", byteSize(x.Lag.Bytes), time.Duration(x.Lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// mirrorNotes describes a mirror's disk, or says that an instance has its data there.
+func mirrorNotes(in api.Instance) (notes []string) {
+	if in.Mirrored && in.Managed {
+		return []string{"on the mirror"}
+	}
+	if in.Mirror == nil {
+		return nil
+	}
+	if in.Mirror.Held {
+		notes = append(notes, "writes are held")
+	}
+	return append(notes, byteSize(in.Mirror.Used)+" of "+byteSize(in.Mirror.Size)+" used")
+}
+
+// unsyncedMirror returns what a deployment says if it ends before its mirror is in sync; else "".
+func unsyncedMirror(s api.Status) string {
+	for _, in := range s.Instances {
+		if in.Mirrored && in.Role == api.RolePrimary && !in.Replicated {
+			return "The mirror is not in sync yet, and cannot take over from " + oneLine(in.Node) + " until it is. To see its progress: isonomia status"
+		}
+	}
+	return ""
 }

@@ -214,6 +214,7 @@ func instanceNote(in api.Instance, now time.Time) string {
 	if in.Role != "" {
 		parts = append(parts, in.Role)
 	}
+	parts = append(parts, mirrorNotes(in)...)
 	if in.Obsolete {
 		parts = append(parts, fmt.Sprintf("old instance (generation %d)", in.Generation))
 	}

@@ -66,6 +66,9 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 			w.sayf("%s", strings.TrimSpace(urls))
 			w.showVisitors(ctx)
 		}
+		if line := unsyncedMirror(last.Status); line != "" {
+			w.sayf("%s", w.hinted(line))
+		}
 		for _, line := range w.startWarnings(last.Status, true) {
 			w.sayf("%s", line)
 		}

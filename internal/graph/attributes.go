@@ -40,7 +40,9 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 		add("time zone", s.OnDemand.TimeZone)
 	}
 	add("health check", healthText(m, s.Health))
-	add("state", stateTexts(s.State)...)
+	if !s.IsMirror() {
+		add("state", stateTexts(s.State)...)
+	}
 	if p := s.State; p != nil && p.Replicas > 0 && p.Strict {
 		add("replicas", fmt.Sprint(p.Replicas), "strict")
 	} else if p != nil && p.Replicas > 0 {
@@ -150,6 +152,9 @@ func stateTexts(p *state.StatePolicy) []string {
 		return nil
 	}
 	texts := []string{"managed"}
+	if p.Mirror {
+		texts = append(texts, "mirrored")
+	}
 	if p.Copies > 1 {
 		texts = append(texts, fmt.Sprintf("%d copies", p.Copies))
 	}

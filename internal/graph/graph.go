@@ -85,12 +85,19 @@ func describe(m *config.Model, in state.Intent) api.Graph {
 			continue
 		}
 		group := strings.Join(each(strings.Split(m.Redact(s.Group), "/"), strings.TrimSpace), "/")
-		g.Services = append(g.Services, api.GraphService{Name: s.Name, Type: s.Type, Description: strings.TrimSpace(m.Redact(s.Description)), Group: group,
+		g.Services = append(g.Services, api.GraphService{Name: s.Name, Type: s.Type, Description: descriptionOf(m, s), Group: group,
 			Managed: s.State != nil && s.State.Managed, Attributes: attributesOf(m, s, in.Scaled), Instances: []api.GraphInstance{}})
 		g.Edges = append(g.Edges, edgesOf(s)...)
 	}
 	g.Edges = slices.DeleteFunc(g.Edges, func(e api.GraphEdge) bool { return slices.Contains(in.Excluded, e.To) })
 	return g
+}
+
+func descriptionOf(m *config.Model, s *config.Service) string {
+	if s.IsMirror() {
+		return "The disk with the mirrored data, on two nodes"
+	}
+	return strings.TrimSpace(m.Redact(s.Description))
 }
 
 // edgesOf returns one edge for each service that s needs and each way in which it does.

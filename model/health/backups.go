@@ -98,7 +98,7 @@ func pruneDamagedHint(r state.Remote) string {
 
 // checkOffsite goes by the age of the data on each remote, whatever the reason for it is.
 func (e *examination) checkOffsite(r *state.Instance) {
-	if !r.Managed || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
+	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
 		return
 	}
 	for name, remote := range e.s.Remotes.All() {

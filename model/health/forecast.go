@@ -49,15 +49,15 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 }
 
 func endsWithoutQuorum(s *state.State, r state.Instance) string {
-	server := r.DataKey()
+	server := r.FailoverKey()
 	switch awaited := s.Replication.At(server).Nodes(state.CatchingUp, state.Sync); {
 	case s.Nodes.At(r.Node).Down && !state.Leased(s, r):
 		return "nothing replaces it; if its node is only cut off, it runs on there"
 	case s.Nodes.At(r.Node).Down:
 		return "its node is down, and nothing replaces it"
 	case slices.ContainsFunc(awaited, func(node string) bool { return s.Nodes.At(node).Down }):
-		return "a replica is down, and it takes a leader to commit without it"
-	case len(awaited) > 0 && s.PolicyOf(server).FailsOver(): // its replicas promise not to take its place
+		return "a replica is down, and it takes a leader to " + plan.WriteNoun(server) + " without it"
+	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // its replicas promise not to take its place
 	case state.Leased(s, r):
 		return "its lease runs out"
 	case r.IsJob():

@@ -46,6 +46,7 @@ const (
 	FailoverBlocked  Code = "failover_blocked"
 	PrimaryFailing   Code = "primary_failing"
 	CommitsLost      Code = "commits_lost"
+	MirrorFilling    Code = "mirror_filling"
 	CollationChanged Code = "collation_changed"
 
 	DataLost   Code = "data_lost"
@@ -117,7 +118,7 @@ var severities = map[Code]Severity{
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
-	DataLost: Critical, WritesLost: Warning,
+	MirrorFilling: Warning, DataLost: Critical, WritesLost: Warning,
 	NodeStarved: Warning, MemoryLimitHit: Warning, SiteSlow: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info, CopiesMissing: Warning,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
@@ -201,6 +202,8 @@ type Instance struct {
 	Progressing bool
 	// TimesOut says that its health check gets no answer in time, rather than a bad one.
 	TimesOut bool
+	// Mirror is nil unless the instance is a mirror's primary.
+	Mirror *Mirror
 }
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.

@@ -58,7 +58,7 @@ func (e *examination) wasAlwaysOneNode() bool { return e.members() == 1 && e.s.R
 
 // checkFirstSnapshot reports data that are to have copies, and have no snapshot to copy.
 func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
-	isArchived := r.Replicates || r.Carrier != "" // see archiveProblem
+	isArchived := r.Replicates || r.Server() != "" // see archiveProblem
 	isSavedAtSleep := r.OnDemand != nil && r.OnDemand.Stored
 	hasRun := r.Phase == state.Active || r.Slept || state.RestsWithData(e.s, *r)
 	if isArchived || isSavedAtSleep || !hasRun {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -54,7 +55,7 @@ func DescribeLoss(s *state.State, loss state.Loss) string {
 	node := s.NodeName(loss.Node)
 	what := fmt.Sprintf("%s went on without what %s wrote after %s", service, node, clock(loss.Since))
 	if loss.Base == "" {
-		what = fmt.Sprintf("%s went on from a replica that may lack commits of %s", service, node)
+		what = fmt.Sprintf("%s went on from a replica that may lack %ss of %s", service, plan.WriteNoun(loss.Component), node)
 	}
 	switch {
 	case loss.Stray != 0:

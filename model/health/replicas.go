@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -14,7 +15,7 @@ import (
 // Lag is what a primary observes of one replica.
 type Lag struct {
 	Streaming bool          `json:"streaming"`
-	Bytes     int64         `json:"bytes"` // of WAL
+	Bytes     int64         `json:"bytes"` // of WAL, or of a mirror's disk
 	Time      time.Duration `json:"time"`
 }
 
@@ -44,9 +45,11 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	case heir.Node == "":
 		return "no replica is in sync", false
 	case heir.Unproven:
-		return "the replica on " + name + " may lack commits", false
+		return "the replica on " + name + " may lack " + plan.WriteNoun(component) + "s", false
 	case s.Nodes.At(heir.Node).Down:
 		return "the replica that is in sync is on " + name + ", which is down too", false
+	case heir.Problem == reconcile.Unconfirmed:
+		return "the replica on " + name + " has been down since it was last known to be in sync, so only you may promote it", false
 	case heir.Problem != "":
 		return "the replica that is in sync, on " + name + ", fails too", false
 	case !s.PolicyOf(component).FailsOver():
@@ -57,6 +60,9 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 
 // checkReplicas examines the server of which r is the wanted instance.
 func (e *examination) checkReplicas(r *state.Instance) {
+	if r.OnMirror() && !r.Obsolete {
+		e.checkLostCommits(r)
+	}
 	if !r.Replicates || r.Obsolete {
 		return
 	}
@@ -66,8 +72,8 @@ func (e *examination) checkReplicas(r *state.Instance) {
 	}
 	all, wanted := e.s.Replication.At(r.CustodyKey()), e.s.PolicyOf(r.CustodyKey()).Replicas
 	for _, replica := range all.Replicas {
-		if node := e.s.Nodes.At(replica.Node); replica.Problem != "" && !node.Down {
-			e.add(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: "isonomia logs " + r.Service + " --on " + node.Name,
+		if node := e.s.Nodes.At(replica.Node); replica.Problem != "" && replica.Problem != reconcile.Unconfirmed && !node.Down {
+			e.add(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: logsHint(r.InstanceSpec, node.Name),
 				Message: withReason("the replica of "+r.Service+" on "+node.Name+" fails", replica.Problem)})
 		}
 	}
@@ -84,7 +90,7 @@ func (e *examination) checkReplicas(r *state.Instance) {
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
 		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {
 			e.add(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,
-				Message: withReason(r.Service+" waits for its primary on "+primary.Name, why), Hint: "isonomia restore " + r.Service + " --take-over --dry-run"})
+				Message: withReason(r.Service+" waits for its primary on "+primary.Name, why), Hint: takeOverHint(e.s, r)})
 		}
 		return
 	}
@@ -95,6 +101,7 @@ func (e *examination) checkReplicas(r *state.Instance) {
 	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // in a move it is an obsolete one
 		if primary.Node == all.Primary && primary.Phase == state.Active {
 			e.checkProtection(primary, all)
+			e.checkRoom(primary)
 		}
 	}
 }
@@ -132,10 +139,10 @@ func failingPrimary(s *state.State, r *state.Instance) Problem {
 	case reconcile.WaitsForAReplica(all):
 		outlook, hint = "start "+cmp.Or(other, "that node")+", or go on without what it has", hint+" --to "+node+" --dry-run"
 	default:
-		outlook, hint = "no replica in sync is up", "isonomia logs "+r.Service+" --on "+node
+		outlook, hint = "no replica in sync is up", logsHint(r.InstanceSpec, node)
 	}
 	return Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: hint,
-		Message: withReason("the primary of "+r.Service+" on "+node+" cannot commit", all.Failure) + "; " + outlook}
+		Message: withReason("the primary of "+r.Service+" on "+node+" cannot "+plan.WriteNoun(r.CustodyKey()), all.Failure) + "; " + outlook}
 }
 
 // checkLostCommits reports the newest replica that was saved because it had more than its primary, until that snapshot is dropped.
@@ -143,7 +150,7 @@ func (e *examination) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
 			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
-				Message: fmt.Sprintf("%s has lost commits in a crash: the replica on %s had them, and is kept as snapshot %d", r.Service, e.s.NodeName(snap.Node), snap.Generation)})
+				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s had them, and is kept as snapshot %d", r.Service, plan.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
 			return
 		}
 	}
@@ -153,8 +160,12 @@ func (e *examination) checkLostCommits(r *state.Instance) {
 func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	policy, lags := e.s.PolicyOf(r.CustodyKey()), e.seen.Lags[r.CustodyKey()]
 	ready, gaps := e.replicaGaps(r, all, policy.Replicas)
-	areOnTheirWay := e.wasJustAskedFor(r) && !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected })
-	if ready >= policy.Replicas || areOnTheirWay {
+	_, advances := e.copying(r, cmp.Or(all.Nodes()...))
+	held := e.whyHeld(r)
+	isExpected := !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected })
+	areOnTheirWay := isExpected && !e.hasFailedOver(r) && (e.wasJustAskedFor(r) || advances)
+	hasLostSync := held != "" && len(all.Nodes(state.Sync)) > 0
+	if ready >= policy.Replicas || areOnTheirWay && !hasLostSync {
 		return
 	}
 	confirms := func(node string) bool { // a standby outlives its agent
@@ -163,6 +174,12 @@ func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	}
 	p := Problem{System: r.System, Service: r.Service, Since: gaps[0].since, Hint: gaps[0].hint}
 	switch {
+	case held != "":
+		p.Code = WritesBlocked
+		p.Message = held
+	case r.IsMirror():
+		p.Code = Unprotected
+		p.Message = "the mirror could not take over if " + e.s.NodeName(r.Node) + " failed"
 	case ready > 0:
 		p.Code, p.Message = ReplicasMissing, fmt.Sprintf("%s has %d of %d replicas in sync", r.Service, ready, policy.Replicas)
 	case policy.Strict && !slices.ContainsFunc(all.Nodes(state.CatchingUp, state.Sync), confirms):
@@ -174,19 +191,22 @@ func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	e.add(p)
 }
 
-// wasJustAskedFor reports whether a primary has just been deployed, started or moved. A failover excuses nothing.
+// wasJustAskedFor reports whether a primary has just been deployed, started or moved.
 func (e *examination) wasJustAskedFor(r state.Instance) bool {
 	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
+	return min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
+}
+
+func (e *examination) hasFailedOver(r state.Instance) bool {
 	g, _ := e.s.Generation(r.System, r.First)
-	hasFailedOver := g.Intent == in.Number && e.repairs(r.System, r.First)
-	return !hasFailedOver && min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
+	return g.Intent == e.s.Systems.At(r.System).Intent && e.repairs(r.System, r.First)
 }
 
 // replicaGaps counts the replicas that could be promoted, and explains the others.
 func (e *examination) replicaGaps(r state.Instance, all state.Replication, wanted int) (ready int, gaps []gap) {
 	for _, replica := range all.Replicas {
 		name := e.s.NodeName(replica.Node)
-		logs := "isonomia logs " + r.Service + " --on " + name
+		logs := logsHint(r.InstanceSpec, name)
 		switch trouble := ReplicaTrouble(e.s, replica, e.seen.Lags[r.CustodyKey()]); {
 		case e.s.Nodes.At(replica.Node).Down:
 			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers, node: replica.Node})
@@ -195,7 +215,8 @@ func (e *examination) replicaGaps(r state.Instance, all state.Replication, wante
 		case trouble == "" && replica.Status == state.Sync:
 			ready++
 		default:
-			gaps = append(gaps, gap{why: "on " + name + " " + cmp.Or(trouble, "it is not in sync yet"), hint: logs, expected: true})
+			progress, _ := e.copying(r, replica.Node)
+			gaps = append(gaps, gap{why: "on " + name + " " + cmp.Or(trouble, progress, "it is not in sync yet"), hint: logs, expected: true})
 		}
 	}
 	if len(all.Replicas) < wanted {

@@ -77,7 +77,7 @@ func (e *examination) checkInstance(r *state.Instance) {
 			subject = r.Label()
 		}
 		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since, timesOut: seen.TimesOut,
-			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: "isonomia logs " + r.Service + " --on " + node})
+			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: logsHint(r.InstanceSpec, node)})
 	}
 	switch {
 	case r.Obsolete || r.Halted != "":
@@ -182,7 +182,7 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 	n, name := e.s.Nodes.At(r.Node), e.s.NodeName(r.Node)
 	seen, observed := e.seen.Instances[r.Key]
 	leaderless, runs := e.seen.Leader == "", r.Phase == state.Active && !r.IsJob()
-	logs := "isonomia logs " + r.Service
+	logs := logsHint(r.InstanceSpec, "")
 	switch {
 	case leaderless && seen.Running && !seen.Unhealthy: // whatever State says: nobody updates it
 		return gap{}, false

@@ -15,7 +15,7 @@ const (
 )
 
 func (e *examination) checkSnapshots(r *state.Instance) {
-	if !r.Managed || r.Obsolete {
+	if !r.HasSnapshots() || r.Obsolete {
 		return
 	}
 	e.checkDrills(r.InstanceSpec)

@@ -197,7 +197,7 @@ func (d *death) survives(service string) bool {
 
 // fateOf returns the fate of a service by itself, if there is a leader and room for it.
 func (d *death) fateOf(s *config.Service) Fate {
-	f := Fate{Service: s.Name, Passive: s.Type == types.Volume}
+	f := Fate{Service: s.Name, Passive: s.Type == types.Volume || s.IsMirror()}
 	isClusterMember := len(d.where[s.Name]) > 1 && slices.Contains(linked(s), s.Name)
 	switch {
 	case s.Carried: // it shares the fate of its server
@@ -222,12 +222,13 @@ func (d *death) fateOf(s *config.Service) Fate {
 
 // downtimeOfSurvivor is for a service whose node lives, but which may need a replica or a leader.
 func (d *death) downtimeOfSurvivor(s *config.Service) Downtime {
-	replication := d.then.Replication.At(d.in.component(s))
+	server := d.failsOverWith(s)
+	replication := d.then.Replication.At(d.in.component(server))
 	awaited := replication.Nodes(state.CatchingUp, state.Sync)
 	switch {
 	case len(both(awaited, d.dead)) > 0:
-		return max(UntilSpare, d.downtimeIfStrict(s, replication.Primary))
-	case len(awaited) > 0 && d.policy(s).FailsOver(): // its replicas stand in for the lease
+		return max(UntilSpare, d.downtimeIfStrict(server, replication.Primary))
+	case len(awaited) > 0 && d.policy(server).FailsOver(): // its replicas stand in for the lease
 	case !d.quorum && d.isLeased(s):
 		return UntilReturn
 	}
@@ -248,7 +249,8 @@ func (d *death) downtimeIfStrict(s *config.Service, primary string) Downtime {
 
 // followData fills in from which copy a managed service of a dead node goes on, and when.
 func (d *death) followData(s *config.Service, f *Fate) {
-	policy := d.policy(s)
+	server := d.failsOverWith(s)
+	policy := d.policy(server)
 	best, found := d.then.Copies(d.in.component(s)).Best(func(x state.Copy) bool {
 		return x.InReach && x.Replica.HasAll() || x.Loads() || x.Unlisted
 	})
@@ -256,9 +258,12 @@ func (d *death) followData(s *config.Service, f *Fate) {
 	if best.IsReplica() {
 		d.spares[s.Name] = best.Node
 		if policy.FailsOver() {
-			f.Downtime = max(UntilPromotion, d.downtimeIfStrict(s, best.Node))
+			f.Downtime = max(UntilPromotion, d.downtimeIfStrict(server, best.Node))
 			f.Wait = detection + cmp.Or(policy.TakeOver, DefaultPromotion)
 		}
+		return
+	}
+	if s.IsMirror() { // the states on it go on from their own snapshots
 		return
 	}
 	every, isBackup := d.promisedCopy(s)
@@ -282,7 +287,7 @@ func (d *death) followData(s *config.Service, f *Fate) {
 // tryTakeOver shortens the downtime of a service with a snapshot elsewhere, if it goes on from that without a person.
 func (d *death) tryTakeOver(s *config.Service, f *Fate) {
 	wait, ever := takeOverAfter(d.policy(s))
-	if !ever || d.policy(s).Replicas > 0 {
+	if !ever || d.policy(d.failsOverWith(s)).Replicas > 0 {
 		return
 	}
 	if !d.planned {

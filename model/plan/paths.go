@@ -29,6 +29,28 @@ func localMounts(s *config.Service) []rights.Mount {
 	})
 }
 
+// dataPath returns the first of those to which a service writes; "" if there is none.
+func dataPath(s *config.Service) string {
+	for _, m := range localMounts(s) {
+		if !m.ReadOnly {
+			return m.From
+		}
+	}
+	return ""
+}
+
+// refusePathsBeside refuses the services that would tie a mirror to one node, and reports whether there are any.
+func (c *composer) refusePathsBeside(disk *config.Service) bool {
+	tied := servicesWhere(c.services, func(s *config.Service) bool {
+		return dataPath(s) != "" && (s.Mirrored || slices.Contains(c.placedWith(disk), s))
+	})
+	for _, s := range tied {
+		c.fail(s.Range, fmt.Sprintf("service %q cannot fail over with the mirror: it writes to %s, which only one node has", s.Name, dataPath(s)),
+			"Use a volume in its place, or mount it read-only. If all nodes have the same files there, list it under shared_paths.")
+	}
+	return len(tied) > 0
+}
+
 // sharesData reports whether m and one of the others show the same files, and one of the two writes.
 func sharesData(m rights.Mount, others []rights.Mount) bool {
 	return slices.ContainsFunc(others, func(o rights.Mount) bool {

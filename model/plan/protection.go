@@ -21,6 +21,9 @@ func (p *Plan) tellProtection(s *state.State, wanted specs) {
 	for i, c := range slices.Backward(p.Changes) {
 		rows[c.Service] = i
 	}
+	if i, has := rows[state.MirrorService]; has && p.Changes[i].Action == ActStop && leavesMirror(s, wanted) {
+		p.Changes[i].Reasons = []string{"writes are no longer kept on a second node"}
+	}
 	told := map[string]bool{}
 	for _, r := range wanted {
 		policy, changes := p.Policies[r.Service]
@@ -34,7 +37,7 @@ func (p *Plan) tellProtection(s *state.State, wanted specs) {
 		}
 		var ofReplicas []string
 		if r.Replicates {
-			ofReplicas = replicaChanges(was, policy)
+			ofReplicas = replicaChanges(r, was, policy)
 		}
 		reasons := slices.Concat(ofReplicas, snapshotChanges(was, policy))
 		if i, has := rows[r.Service]; has {
@@ -45,16 +48,36 @@ func (p *Plan) tellProtection(s *state.State, wanted specs) {
 	}
 }
 
-func replicaChanges(was, is state.StatePolicy) (reasons []string) {
+// leavesMirror reports whether one of the instances has mirrored data now, and will not.
+func leavesMirror(s *state.State, wanted specs) bool {
+	for _, r := range wanted {
+		if s.Policy(r.System, r.Service).Mirror && !r.OnMirror() {
+			return true
+		}
+	}
+	return false
+}
+
+// WriteNoun returns what people call one change of a component's data.
+func WriteNoun(component string) string {
+	if _, _, container := state.SplitCustodyKey(component); container == types.PostgreSQLServer {
+		return "commit"
+	}
+	return "write"
+}
+
+func replicaChanges(r *state.InstanceSpec, was, is state.StatePolicy) (reasons []string) {
 	switch {
 	case is.Replicas == was.Replicas:
+	case r.IsMirror():
+		reasons = append(reasons, "it keeps each write on a second node")
 	case was.Managed:
 		reasons = append(reasons, fmt.Sprintf("replicas changed from %d to %d", was.Replicas, is.Replicas))
 	default:
 		reasons = append(reasons, fmt.Sprintf("replicas = %d", is.Replicas))
 	}
 	if is.Strict && !was.Strict {
-		reasons = append(reasons, "strict: commits wait while it has no replica")
+		reasons = append(reasons, "strict: "+WriteNoun(r.CustodyKey())+"s wait while it has no replica")
 	} else if was.Strict && !is.Strict {
 		reasons = append(reasons, "it is no longer strict")
 	}
@@ -64,6 +87,8 @@ func replicaChanges(was, is state.StatePolicy) (reasons []string) {
 // snapshotChanges names the attributes of a state block whose effect changes. Data that are new have no changes.
 func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 	switch {
+	case !was.Managed && is.Mirror:
+		return []string{"its data are mirrored"}
 	case !was.Managed:
 		return nil
 	case !is.Managed:
@@ -74,6 +99,7 @@ func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 			reasons = append(reasons, fmt.Sprintf("%s changed from %v to %v", attribute, from, to))
 		}
 	}
+	compare("mirror", was.Mirror, is.Mirror)
 	compare("copies", was.Copies, max(is.Copies, 1))
 	compare("second_copy", was.SecondCopy, is.SecondCopy)
 	compare("every", orNever(was.Every), orNever(is.Every))
@@ -94,7 +120,7 @@ func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 
 // failoverWait returns the take_over that is in effect, written or not; 0 = never.
 func failoverWait(p state.StatePolicy) time.Duration {
-	if p.FailsOver() {
+	if p.FailsOver() || p.Mirror {
 		return cmp.Or(p.TakeOver, DefaultPromotion)
 	}
 	wait, _ := takeOverAfter(p)
@@ -108,14 +134,14 @@ func orNever(d time.Duration) string {
 	return quantity.Duration(d)
 }
 
-// Disagreements returns a warning for each server that would fail over with all its commits, while another store of its
+// Disagreements returns a warning for each server or mirror that would fail over with all its writes, while another store of its
 // application would go back to a snapshot. source is that of the model.
 func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
 	stores := servicesWhere(x.services, x.isStore)
 	hasHeir := func(s *config.Service) bool {
-		return s.Replicates() && state.Heir(x.in.State, x.in.component(s)).HasAll()
+		return (s.Replicates() || s.OnMirror()) && state.Heir(x.in.State, x.in.component(s)).HasAll()
 	}
-	servers := servicesWhere(stores, hasHeir)
+	servers := servicesWhere(x.services, func(s *config.Service) bool { return s.Replicates() && x.specs[s.Name] != nil && hasHeir(s) })
 	if len(servers) == 0 {
 		return nil
 	}
@@ -135,7 +161,10 @@ func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
 		if !IsComposeProject(source) {
 			names = both(names, serviceNames(reachable([]*config.Service{server}, map[string]bool{}, joined)))
 		}
-		if len(names) > 0 {
+		if len(names) > 0 && server.IsMirror() {
+			warnings = append(warnings, fmt.Sprintf("if a node dies, the mirror fails over with every write, but %s would go back in time to a snapshot: "+
+				"one may then name files or records that the other lacks. Give all of them a mirror or replicas", shortList(names)))
+		} else if len(names) > 0 {
 			warnings = append(warnings, fmt.Sprintf("if a node dies, %s fails over with every commit, but %s would go back in time to a snapshot: "+
 				"rows may then name files or records that are gone. A shorter schedule (every) narrows the gap", server.Name, shortList(names)))
 		}

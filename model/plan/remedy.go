@@ -26,6 +26,8 @@ const (
 	RemedyCopies    RemedyKind = "copies"    // schedule copies, or more frequent ones
 	RemedyTakeOver  RemedyKind = "take_over" // allow it
 	RemedyReplicas  RemedyKind = "replicas"  // have one more
+	RemedyMirror    RemedyKind = "mirror"    // have one
+	RemedySync      RemedyKind = "sync"      // wait for the mirror
 	RemedyInstances RemedyKind = "instances" // run on two nodes
 )
 
@@ -35,7 +37,7 @@ type Remedy struct {
 	Services []string
 	Count    int // of managers to add, or of copies or replicas to have
 
-	// These are for RemedyCopies.
+	// These are for RemedyCopies, and Writers also for RemedyMirror.
 	Every      time.Duration
 	Freeze     bool     // a program would be restarted for each snapshot otherwise
 	NoTakeOver bool     // without a quorum to spare, its lease would only be one more way to be down
@@ -50,6 +52,9 @@ const leastVoters = 3
 
 // remedy puts data that would be gone before downtime, and downtime before recent writes.
 func (x *Stakes) remedy(cost Cost) Remedy {
+	if x.awaitsMirror(cost.Lost) {
+		return Remedy{Kind: RemedySync}
+	}
 	if len(cost.Lost) > 0 && cost.Lost[0].Loss == LosesAll {
 		if r := x.remedyForOnlyCopy(cost.Lost); r.Kind != "" {
 			return r
@@ -117,7 +122,7 @@ func (x *Stakes) remedyForOnlyCopy(lost []Fate) Remedy {
 // remedyForStores is for stores that have a copy, a leader and a node to go to.
 func (x *Stakes) remedyForStores(stores []*config.Service, downtime Downtime) Remedy {
 	forbidden := servicesWhere(stores, func(s *config.Service) bool { return x.policy(s).TakeOver < 0 })
-	unreplicated := servicesWhere(stores, func(s *config.Service) bool { return x.policy(s).Replicas == 0 })
+	unreplicated := servicesWhere(stores, func(s *config.Service) bool { return x.policy(x.failsOverWith(s)).Replicas == 0 })
 	manual := servicesWhere(unreplicated, func(s *config.Service) bool {
 		_, ever := takeOverAfter(x.policy(s))
 		return !ever
@@ -138,13 +143,16 @@ func (x *Stakes) remedyForStores(stores []*config.Service, downtime Downtime) Re
 	case len(rare) > 0:
 		return x.moreCopies(rare)
 	}
-	return Remedy{}
+	return x.mirrorFor(unreplicated)
 }
 
-// moreCopies proposes a replica where it can, and else a policy that is nowhere weaker than those of the stores.
+// moreCopies proposes a replica or a mirror where it can, and else a policy that is nowhere weaker than those of the stores.
 func (x *Stakes) moreCopies(stores []*config.Service) Remedy {
 	if i := slices.IndexFunc(stores, x.takesReplicas); i >= 0 {
 		return Remedy{Kind: RemedyReplicas, Services: x.writersOf(stores[i : i+1]), Count: 1}
+	}
+	if r := x.mirrorFor(stores); r.Kind != "" {
+		return r
 	}
 	r := Remedy{Kind: RemedyCopies, Services: serviceNames(stores), Count: 2, Every: proposedSchedule, NoTakeOver: x.voters.Count < leastVoters}
 	for _, s := range stores {

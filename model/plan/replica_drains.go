@@ -16,6 +16,8 @@ type DrainedReplica struct {
 	Node    string // id
 	Stays   bool   // it cannot be replaced now, so a drain does not wait for it
 	Message string
+
+	component string
 }
 
 // DrainedReplicas returns those of a system's servers.
@@ -31,10 +33,13 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 			case x == nil || s.Nodes.At(all.Primary).Down || newestOf(s, component).Halted != "":
 			case len(x.filled(all.Nodes())) < x.server.State.Replicas:
 				why = "cannot be replaced (" + x.describeObstacles() + ")"
+			case state.IsMirror(component):
+				stays = false
+				why = "moves to another node; the data are not mirrored until that is in sync"
 			default:
 				stays, why = false, "goes once another one is in sync"
 			}
-			found = append(found, DrainedReplica{service, node, stays, fmt.Sprintf("the replica of %s on %s %s", service, s.NodeName(node), why)})
+			found = append(found, DrainedReplica{service, node, stays, fmt.Sprintf("the replica of %s on %s %s", service, s.NodeName(node), why), component})
 		}
 	}
 	return found
@@ -49,14 +54,16 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 	drained := WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node)
 	for system := range s.Systems.All() {
 		for _, r := range DrainedReplicas(parse, drained, system) {
-			component := state.CustodyKey(system, r.Service, types.PostgreSQLServer)
-			all := s.Replication.At(component)
+			all := s.Replication.At(r.component)
 			isLast := slices.Equal(all.Nodes(state.Sync), []string{node})
+			isNeeded := s.PolicyOf(r.component).Strict && (isLast || len(all.Replicas) == 1)
 			switch {
 			case r.Node != node:
 			case !r.Stays, isLast && s.Nodes.At(all.Primary).Down:
 				return r.Message
-			case s.PolicyOf(component).Strict && (isLast || len(all.Replicas) == 1):
+			case isNeeded && state.IsMirror(r.component):
+				return r.Message + ", and the mirror is strict: add a node, or remove strict"
+			case isNeeded:
 				return r.Message + ", and its server is strict: add a node, or remove strict"
 			}
 		}
@@ -64,7 +71,7 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 	return serving.WhyStay(drained, node)
 }
 
-// CheckSwitchovers returns an error if a system has a primary on the node whose data no other node's PostgreSQL can read.
+// CheckSwitchovers returns an error if a system has a primary on the node whose data no other node can read.
 func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) error {
 	for component, all := range s.Replication.Prefix(system + "/") {
 		x := deployedChoice(parse, s, component)
@@ -73,9 +80,12 @@ func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) 
 		}
 		others := slices.DeleteFunc(slices.Clone(x.nodes), func(id string) bool {
 			n := s.Nodes.At(id)
-			return id == node || !n.Takes() || x.excluded[id] != "" || len(types.Installations(n.Attributes)) == 0
+			hasNoServer := x.excluded[id] != "" || len(types.Installations(n.Attributes)) == 0
+			return id == node || !n.Takes() || hasNoServer && !x.server.IsMirror()
 		})
-		reads := func(id string) bool { return x.cannotRead(x.server, majors{x.major, x.major}, node, id) == "" }
+		reads := func(id string) bool {
+			return x.excluded[id] == "" && x.cannotRead(x.server, majors{x.major, x.major}, node, id) == ""
+		}
 		if len(others) > 0 && !slices.ContainsFunc(others, reads) {
 			return fmt.Errorf("%s cannot leave %s (%s)", x.server.Name, s.NodeName(node), x.describeObstacles())
 		}

@@ -3,11 +3,13 @@ package plan
 import (
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// nodeNeeds has amounts of resources, by node id and attribute. A replica needs what its primary does.
+// nodeNeeds has amounts of resources, by node id and attribute. A replica needs what its primary does, and a mirror's what the
+// programs on it do.
 type nodeNeeds map[string]map[string]int64
 
 func (all nodeNeeds) add(node string, needs map[string]int64) {
@@ -32,10 +34,38 @@ func (all nodeNeeds) addReplicas(s *state.State, counts func(component string) b
 		server := newestOf(s, component)
 		for _, id := range replication.Nodes() {
 			if id != server.Node && counts(component) {
-				all.add(id, server.Needs)
+				all.add(id, deployedNeeds(s, server))
 			}
 		}
 	}
+}
+
+// deployedNeeds returns what a replica of a server or a mirror needs.
+func deployedNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
+	if !server.IsMirror() {
+		return server.Needs
+	}
+	sum := nodeNeeds{}
+	for r := range s.SystemRefs(server.System) {
+		if r.Mirrored && !r.Obsolete {
+			sum.add(r.Node, r.Needs)
+		}
+	}
+	return sum[server.Node]
+}
+
+// replicaNeeds is deployedNeeds by the model, for a replica on a node.
+func (c *composer) replicaNeeds(server *config.Service, node string) map[string]int64 {
+	if !server.IsMirror() {
+		return server.Needs
+	}
+	sum := map[string]int64{}
+	for _, s := range c.withDatabases(server) {
+		for name, amount := range s.Needs {
+			sum[name] += amount * int64(c.perNode(s, node))
+		}
+	}
+	return sum
 }
 
 func (c *composer) capacity(node, resource string) int64 {
@@ -55,22 +85,29 @@ func (l *layout) poseReplicas() {
 		server := newestOf(s, component)
 		ids := slices.DeleteFunc(all.Nodes(), func(id string) bool { return id == server.Node || !s.Nodes.At(id).Takes() })
 		own := server.System == l.in.System
+		next := l.named[server.Service]
 		if own {
-			next := l.named[server.Service]
 			if next == nil || !next.Replicates() {
 				continue
 			}
-			server.Needs, ids = next.Needs, ids[:min(len(ids), next.State.Replicas)]
+			if isPlacedAlone := len(l.placedWith(next)) == 1; next.IsMirror() && isPlacedAlone { // its programs could not use the room
+				continue
+			}
+			ids = ids[:min(len(ids), next.State.Replicas)]
 		}
 		for _, id := range ids {
+			needs := deployedNeeds(s, server)
+			if own {
+				needs = l.replicaNeeds(next, id)
+			}
 			for d, name := range l.problem.Dimensions {
-				held := min(server.Needs[name], max(l.capacity(id, name)-taken[id][name], 0))
+				held := min(needs[name], max(l.capacity(id, name)-taken[id][name], 0))
 				l.problem.Nodes[l.index[id]].Used[d] += held
 				if own && held > 0 {
 					l.lowerDemand(l.unitOf[server.Service], l.index[id], d, held)
 				}
 			}
-			taken.add(id, server.Needs)
+			taken.add(id, needs)
 		}
 	}
 }

@@ -34,8 +34,11 @@ func deployedChoice(parse config.Parser, s *state.State, component string) *repl
 	c := composeParsed(s, in, m).composer()
 	x := &replicaChoice{composer: c, trusted: c.trust(), server: c.in.Model.Service(service), now: s.Replication.At(component), major: majorOf(r), taken: nodeNeeds{}}
 	x.now.Primary, x.excluded = cmp.Or(x.now.Primary, r.Node), c.exclusions(x.server)
-	if len(r.Needs) > 0 {
-		x.taken.addInstances(s, func(o *state.Instance) bool { return o.Key != r.Key })
+	if len(deployedNeeds(s, r)) > 0 {
+		x.taken.addInstances(s, func(o *state.Instance) bool {
+			isOnIt := o.Mirrored && o.FailoverKey() == component
+			return o.Key != r.Key && !isOnIt
+		})
 		x.taken.addReplicas(s, func(other string) bool { return other != component })
 	}
 	for _, replica := range x.now.Replicas {
@@ -88,8 +91,9 @@ func (x *replicaChoice) obstacle(id string) string {
 	if why != "" || has {
 		return why
 	}
-	for _, name := range state.SortedKeys(x.server.Needs) {
-		if x.capacity(id, name)-x.taken[id][name] < x.server.Needs[name] {
+	needs := x.replicaNeeds(x.server, id)
+	for _, name := range state.SortedKeys(needs) {
+		if x.capacity(id, name)-x.taken[id][name] < needs[name] {
 			return "it has not enough " + name + " left"
 		}
 	}
@@ -245,12 +249,15 @@ func (c *composer) checkReplicas() {
 		if !s.Replicates() || len(c.where[s.Name]) == 0 {
 			continue
 		}
+		if s.IsMirror() && !c.in.Adapt && c.refusePathsBeside(s) {
+			continue
+		}
 		x := &replicaChoice{composer: c, trusted: c.trust(), server: s, now: c.in.State.Replication.At(c.in.component(s)), major: c.versions[s.Name].wanted, taken: taken, excluded: c.exclusions(s)}
 		x.warnOfExtensions(c.where[s.Name][0])
 		x.now.Primary = c.where[s.Name][0]
 		ids := x.filled(x.now.Nodes())
 		for _, id := range ids[:min(len(ids), s.State.Replicas)] {
-			taken.add(id, s.Needs)
+			taken.add(id, c.replicaNeeds(s, id))
 			x.warnOfExtensions(id)
 		}
 		for _, id := range x.trusted.MisplacedReplicas(c.in.component(s)) {
@@ -265,7 +272,7 @@ func (c *composer) checkReplicas() {
 }
 
 func (x *replicaChoice) warnOfExtensions(id string) {
-	if missing := missingExtensions(x.in.State, x.major, x.now.Primary, id); len(missing) > 0 {
+	if missing := missingExtensions(x.in.State, x.major, x.now.Primary, id); len(missing) > 0 && !x.server.IsMirror() {
 		x.warn("%s lacks extensions of PostgreSQL that %s has (%s): install those that %s uses", x.info[id].Name, x.info[x.now.Primary].Name, shortList(missing), x.server.Name)
 	}
 }

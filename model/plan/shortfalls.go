@@ -71,8 +71,12 @@ func CannotCommit(parse config.Parser, s *state.State, system string) map[string
 			continue
 		}
 		if x := deployedChoice(parse, s, r.CustodyKey()); x != nil && len(x.filled(x.now.Nodes())) == 0 {
+			needed := "the same PostgreSQL"
+			if r.IsMirror() {
+				needed = "DRBD"
+			}
 			why[r.Service] = "strict = true needs a replica, and no node can have one (" + x.describeObstacles() +
-				"): add a node with the same PostgreSQL, or deploy the model without strict"
+				"): add a node with " + needed + ", or deploy the model without strict"
 		}
 	}
 	return why

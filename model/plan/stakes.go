@@ -1,11 +1,11 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -124,9 +124,8 @@ func (x *Stakes) locate(s *config.Service) {
 	for _, id := range slices.Concat(x.where[s.Name], x.in.State.Replication.At(x.in.component(s)).Nodes()) {
 		x.hosted[id] = append(x.hosted[id], s)
 	}
-	mounts := localMounts(s)
-	if i := slices.IndexFunc(mounts, func(m rights.Mount) bool { return !m.ReadOnly }); i >= 0 {
-		x.dataPaths[s.Name] = x.in.Model.Redact(mounts[i].From)
+	if path := dataPath(s); path != "" {
+		x.dataPaths[s.Name] = x.in.Model.Redact(path)
 	}
 }
 
@@ -171,9 +170,31 @@ func (x *Stakes) policy(s *config.Service) state.StatePolicy {
 	return x.in.State.Policy(x.in.System, s.Name)
 }
 
-// isStore reports whether a service has managed data that are not part of a server's.
+// mirror returns the system's mirror; nil if it has none on a node that is up.
+func (x *Stakes) mirror() *config.Service {
+	if disk := x.named[state.MirrorService]; disk != nil && disk.IsMirror() && x.specs[disk.Name] != nil {
+		return disk
+	}
+	return nil
+}
+
+// MirrorNodes returns the ids of the mirror's primary and replica. The latter is "" if there is no such pair.
+func (x *Stakes) MirrorNodes() (primary, replica string) {
+	all := x.in.State.Replication.At(state.MirrorKey(x.in.System))
+	return all.Primary, cmp.Or(all.Nodes()...)
+}
+
+// failsOverWith returns the mirror whose files a service uses, or else the service.
+func (x *Stakes) failsOverWith(s *config.Service) *config.Service {
+	if s.Mirrored {
+		return cmp.Or(x.mirror(), s)
+	}
+	return s
+}
+
+// isStore reports whether a service has data with snapshots, which are not part of a server's.
 func (x *Stakes) isStore(s *config.Service) bool {
-	return isManaged(s) && !s.Carried && x.specs[s.Name] != nil
+	return isManaged(s) && !s.Carried && !s.IsMirror() && x.specs[s.Name] != nil
 }
 
 // hasUnmanagedData leaves out a container, whose data are those of its guests.

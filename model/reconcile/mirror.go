@@ -68,6 +68,9 @@ const (
 	MirrorDelete   MirrorStep = "delete"
 )
 
+// Unconfirmed is the Problem of a replica at MirrorDecline. It stands for a code, so it never changes.
+const Unconfirmed = "its copy has been down since the primary last confirmed it, so only a person may promote it"
+
 // NextForMirror returns what a node does with its copy now.
 func NextForMirror(s *state.State, component, self string, own MirrorCopy) MirrorStep {
 	all, exists := s.Replication.Get(component)

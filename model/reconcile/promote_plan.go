@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -157,8 +158,8 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 		return heir, p.noCopy()
 	case to == "" && (known.HasAll() || !p.Holder.Down):
 		has := cmp.Or(known.Node, p.Holder.ID)
-		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack commits that %s has", r.Service, s.NodeName(heir.Node), s.NodeName(has)),
-			Hint: fmt.Sprintf("Bring %s back if you can. To go on without those commits: %s", s.NodeName(has), command)}
+		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), plan.WriteNoun(component), s.NodeName(has)),
+			Hint: fmt.Sprintf("Bring %s back if you can. To go on without those %ss: %s", s.NodeName(has), plan.WriteNoun(component), command)}
 	}
 	heir.Status, heir.Unproven = cmp.Or(heir.Status, state.Async), true
 	return heir, nil
@@ -166,6 +167,13 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 
 func (p PromotePlan) noCopy() error {
 	r := p.Instance
+	if r.IsMirror() {
+		hint := fmt.Sprintf("See isonomia status --system %s.", r.System)
+		if p.Holder.Down {
+			hint = fmt.Sprintf("Start %s, or go on from snapshots: isonomia restore --take-over --dry-run --system %s", p.Holder.Name, r.System)
+		}
+		return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a whole copy of the mirror", Hint: hint}
+	}
 	hint := fmt.Sprintf("Start %s, or go on from the archive: isonomia restore %s --take-over --dry-run --system %s", p.Holder.Name, r.Service, r.System)
 	if !p.Holder.Down {
 		hint = fmt.Sprintf("See isonomia logs %s --system %s.", r.Service, r.System)

@@ -85,8 +85,13 @@ func (d *decision) stranded(sys state.System, in state.Intent) bool {
 				continue
 			}
 			why := "the server of " + service + " stopped or failed over before that was dumped"
+			needed := "that server"
+			if state.IsMirror(carrier) {
+				why = "the mirror stopped or failed over before " + service + " had left it"
+				needed = "mirror"
+			}
 			if in.Kind == state.KindAuto { // there is nothing to go back to
-				d.stuck(sys, in, why+": deploy a model with that server")
+				d.stuck(sys, in, why+": deploy a model with "+needed)
 				return false
 			}
 			d.rollback(in, state.RolledBack, why+": try again while it runs", state.Fault{})

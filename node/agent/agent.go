@@ -155,6 +155,8 @@ type Agent struct {
 	warms chan struct{} // bounds those of them that make warm copies
 
 	retrying atomic.Bool // the timer of retrySoon runs
+
+	mirrorLooks sync.Map // of mirrorLook, by system
 }
 
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
@@ -428,6 +430,7 @@ func (a *Agent) Observed() map[string]Observation {
 	all := a.own.observed(s)
 	a.schedule.tellFailures(s, all)
 	a.tellLags(s, all)
+	a.tellMirrors(s, all)
 	a.comparisons.tellWarnings(all)
 	a.instances.tellWarnings(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {

@@ -1,6 +1,9 @@
 package agent
 
 import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -20,4 +23,60 @@ func (a *Agent) tellLags(s *state.State, all map[string]Observation) {
 			(*ob.Lags)[lag.Node], all[r.Key] = health.Lag{Streaming: lag.Streaming, Bytes: lag.Bytes, Time: lag.Time}, ob
 		}
 	}
+}
+
+// tellMirrors does the same for mirrors, and adds what else people see of them.
+func (a *Agent) tellMirrors(s *state.State, all map[string]Observation) {
+	if !leadsMirror(s, a.cfg.Node) { // other nodes answer without their disk
+		return
+	}
+	for _, m := range a.Replication.Mirrors() {
+		record := s.Replication.At(state.MirrorKey(m.System))
+		isLinked := m.Link == drbd.Syncing || m.Link == drbd.Connected
+		lag := health.Lag{Streaming: isLinked && m.PeerDisk != drbd.Diskless, Bytes: m.OutOfSync}
+		lags := health.Lags{}
+		for _, node := range record.Nodes() {
+			lags[node] = lag
+		}
+		seen := health.Mirror{Size: m.Size, Used: m.Room.Used, Free: m.Room.Free, Cramped: m.Room.Cramped, Held: m.Held}
+		seen.Unchanged = a.unchangedFor(m.System, mirrorStanding{record.Revision, lag, m.Held})
+		for _, r := range s.ServiceInstances(m.System, state.MirrorService) {
+			if ob, observed := all[r.Key]; observed && m.Primary {
+				ob.Lags = &lags
+				ob.Mirror = &seen
+				all[r.Key] = ob
+			}
+		}
+	}
+}
+
+func leadsMirror(s *state.State, node string) bool {
+	for component, all := range s.Replication.Refs("") {
+		if all.Primary == node && state.IsMirror(component) {
+			return true
+		}
+	}
+	return false
+}
+
+// mirrorStanding changes whenever a mirror gets on.
+type mirrorStanding struct {
+	revision uint64
+	lag      health.Lag
+	held     bool
+}
+
+// mirrorLook is the first observation of a standing.
+type mirrorLook struct {
+	standing mirrorStanding
+	at       time.Time
+}
+
+func (a *Agent) unchangedFor(system string, now mirrorStanding) time.Duration {
+	stored, _ := a.mirrorLooks.Load(system)
+	if first, known := stored.(mirrorLook); known && first.standing == now {
+		return time.Since(first.at)
+	}
+	a.mirrorLooks.Store(system, mirrorLook{now, time.Now()})
+	return 0
 }

@@ -427,6 +427,8 @@ type Observation struct {
 	TimesOut bool `json:"times_out,omitempty"`
 	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
 	Lags *health.Lags `json:"lags,omitempty"`
+	// Mirror describes its disk, if it is a mirror's primary.
+	Mirror *health.Mirror `json:"mirror,omitempty"`
 }
 
 // crashing is how long an instance that died twice in a row must run before it counts as healthy again.

@@ -127,6 +127,10 @@ type Instance struct {
 	Carrier string `json:"carrier,omitempty"`
 	// Stranded says that its data are on a node that is down, so that it goes on only by a take-over.
 	Stranded bool `json:"stranded,omitempty"`
+	// Mirrored says that it is its system's mirror, or works on files that lie there.
+	Mirrored bool `json:"mirrored,omitempty"`
+	// Mirror describes the disk, if the instance is a mirror's primary and its node has answered.
+	Mirror *MirrorDisk `json:"mirror,omitempty"`
 	// Strict says that its commits wait for a replica.
 	Strict bool `json:"strict,omitempty"`
 	// Version tells people what it runs: the name of an image, a database server with its major version, or the beginning

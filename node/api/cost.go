@@ -33,7 +33,7 @@ type FailureCost struct {
 
 // Remedy is the next step that lowers a FailureCost.
 type Remedy struct {
-	Kind    string `json:"kind"` // remote|managers|revive|volume|manage|place|snapshot|copies|take_over|replicas|instances
+	Kind    string `json:"kind"` // remote|managers|revive|volume|manage|place|snapshot|copies|take_over|replicas|mirror|sync|instances
 	Message string `json:"message"`
 	// Paste is the command, or the line of the model or Compose file, that follows the message.
 	Paste string `json:"paste,omitempty"`

@@ -76,5 +76,10 @@ func (s RestoreSource) IsNoWorseThan(planned *RestoreSource) bool {
 	case s.Promotion == nil:
 		return planned.Promotion == nil && s.Generation >= planned.Generation
 	}
-	return !s.Promotion.Unproven || planned.Promotion == nil || *s.Promotion == *planned.Promotion
+	if !s.Promotion.Unproven || planned.Promotion == nil {
+		return true
+	}
+	shown := *planned.Promotion
+	shown.Mirror = s.Promotion.Mirror // a client of an earlier release does not send that back
+	return *s.Promotion == shown
 }

@@ -9,7 +9,7 @@ const (
 	EventReplica   = "replica"   // one was added or dropped, or has entered or left sync
 )
 
-// Replica is a standby of a database server. It is no Instance: it comes and goes without a generation.
+// Replica is a standby of a database server, or the second side of a mirror. It is no Instance: it comes and goes without a generation.
 type Replica struct {
 	System    string    `json:"system"`
 	Service   string    `json:"service"`
@@ -20,11 +20,22 @@ type Replica struct {
 	Port      int       `json:"port,omitempty"`   // closed if the primary's is
 	// Lag is absent if the replica does not stream, or the primary's node did not answer.
 	Lag *ReplicaLag `json:"lag,omitempty"`
+	// Mirror says that it is a mirror's.
+	Mirror bool `json:"mirror,omitempty"`
+	// PercentCopied is present while a mirror's replica is filled, or catches up.
+	PercentCopied *int `json:"percent_copied,omitempty"`
+}
+
+// MirrorDisk is the disk with the mirrored data of a system.
+type MirrorDisk struct {
+	Size int64 `json:"size"` // bytes, on each of its nodes
+	Used int64 `json:"used"`
+	Held bool  `json:"held,omitempty"` // writes wait for the replica
 }
 
 // ReplicaLag says how far a replica is behind its primary.
 type ReplicaLag struct {
-	Bytes   int64   `json:"bytes"` // of WAL
+	Bytes   int64   `json:"bytes"` // of WAL, or of a mirror's disk
 	Seconds float64 `json:"seconds"`
 }
 
@@ -35,15 +46,21 @@ type Promotion struct {
 	Unproven bool `json:"unproven,omitempty"`
 	// Lagging says that commits did not wait for it.
 	Lagging bool `json:"lagging,omitempty"`
+	// Mirror says that it is a mirror's.
+	Mirror bool `json:"mirror,omitempty"`
 }
 
 // Loss says what the promotion costs, for people.
 func (p Promotion) Loss() string {
+	noun := "commit"
+	if p.Mirror {
+		noun = "write"
+	}
 	if p.Lagging {
-		return "it may lack the newest commits"
+		return "it may lack the newest " + noun + "s"
 	}
 	if p.Unproven {
-		return "it may lack commits, if it fell behind just before the cluster was rebuilt"
+		return "it may lack " + noun + "s, if it fell behind just before the cluster was rebuilt"
 	}
-	return "no acknowledged commit is lost"
+	return "no acknowledged " + noun + " is lost"
 }

@@ -41,10 +41,10 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 		if deposed || s.Nodes.At(was.Primary).Down || !s.IsMember(was.Primary) {
 			how = "in a failover from "
 		}
-		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async}.Loss())
+		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async, Mirror: state.IsMirror(component)}.Loss())
 	}
 	if now.Failure != "" && (was.Failure == "" || was.Primary != now.Primary) {
-		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot commit: " + now.Failure})
+		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot " + plan.WriteNoun(component) + ": " + now.Failure})
 	}
 	for _, x := range now.Replicas {
 		switch old, known := was.Replica(x.Node); {
@@ -68,6 +68,9 @@ func whyDropped(s *state.State, component, node string) string {
 	wanted := s.IsMember(node) && s.PolicyOf(component).Replicas > 0
 	if !wanted || plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldReplica) {
 		return ""
+	}
+	if state.IsMirror(component) {
+		return ": the model keeps the mirror off that worker, which has had its data"
 	}
 	return ": the model keeps the server off that worker, which has had its data and passwords"
 }

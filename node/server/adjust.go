@@ -74,6 +74,11 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	if err != nil {
 		return change{}, err
 	}
+	namesMirror := req.Services[0] == state.MirrorService && s.Custody.Has(state.MirrorKey(system))
+	if namesMirror && len(req.Services) == 1 && (req.Kind == state.KindStop || req.Kind == state.KindScale) {
+		return change{}, &api.Error{Code: api.CodeUsage, Message: state.MirrorService + " is the disk with the mirrored data, and has no program to " + req.Kind,
+			Hint: "Name a service that uses it. To end the mirror, deploy without that line."}
+	}
 	var p plan.Plan
 	var diags config.Diagnostics
 	why := req.Kind + " " + strings.Join(req.Services, ", ")

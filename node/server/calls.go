@@ -37,6 +37,7 @@ var (
 	callTally        = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callPressure     = rpc.Call[struct{}, health.Pressure]{Pattern: "POST /pressure", From: rpc.Members, Idempotent: true}
 	callMetrics      = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
+	callRoundTrip    = rpc.Call[string, time.Duration]{Pattern: "POST /round-trip", From: rpc.Members, Idempotent: true, Timeout: observePatience}
 	callWithFiles    = rpc.Call[[]string, []string]{Pattern: "POST /with-files", From: rpc.Members, Idempotent: true}
 )
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 // plannedCost returns what a dead node would cost after a change, and the warnings that go with that.
-func plannedCost(s *state.State, u change, voters plan.Voters) (*api.FailureCost, []string) {
+func (n *deploys) plannedCost(ctx context.Context, s *state.State, u change, voters plan.Voters) (*api.FailureCost, []string) {
 	d := u.draft
 	in, isAdjustment := s.Intent(u.plan.System, d.Intent)
 	if !isAdjustment {
@@ -37,7 +38,7 @@ func plannedCost(s *state.State, u change, voters plan.Voters) (*api.FailureCost
 	if isAdjustment {
 		return cost, nil
 	}
-	return cost, stakes.Disagreements(in.Source)
+	return cost, append(stakes.Disagreements(in.Source), n.warnOfDistance(ctx, s, u.plan, stakes)...)
 }
 
 // presentCost returns what the death of these nodes would cost a system now. Without nodes, it is that of any one.

@@ -178,7 +178,17 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}
+	d.Excluded = withIdleMirror(parsed, d.Excluded)
 	return planModel(s, system, parsed, d)
+}
+
+// withIdleMirror adds the mirror to the undeployed services once it has lost its last state. No person has deployed it by name.
+func withIdleMirror(m *config.Model, excluded []string) []string {
+	isOnIt := func(s *config.Service) bool { return s.OnMirror() && !slices.Contains(excluded, s.Name) }
+	if !slices.ContainsFunc(m.Services, (*config.Service).IsMirror) || slices.ContainsFunc(m.Services, isOnIt) {
+		return excluded
+	}
+	return slices.Compact(slices.Sorted(slices.Values(append(excluded, state.MirrorService))))
 }
 
 // planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled

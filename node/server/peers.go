@@ -69,6 +69,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(rpc.Promise, n.handlePromise),
 		rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
 		rpc.Serve(callWithFiles, n.deploys.withFiles),
+		rpc.Serve(callRoundTrip, n.deploys.roundTrip),
 		rpc.Serve(build.CallLacks, build.Lacks),
 		rpc.Serve(callLookAgain, n.lookAgain),
 		rpc.Serve(callPaths, answerPaths),

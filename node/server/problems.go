@@ -67,7 +67,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	seen.Pressures = n.pressures.all()
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
-			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut}
+			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut, Mirror: o.Mirror}
 	}
 	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), replicaObstacles(s)
 	seen.MisplacedReplicas = misplacedReplicas(s)

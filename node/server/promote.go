@@ -52,19 +52,23 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 		return promotionPlan(s, d.RestorePlan, force)
 	}
 	p := newActionPlan("Make %s the primary of %s", to, r.Service)
-	switch p.Promotion = apiPromotion(s, d.Heir); d.By {
+	switch p.Promotion = apiPromotion(s, r.CustodyKey(), d.Heir); d.By {
 	case reconcile.PromoteBySwitchover:
 		c, err := planChange(s, switchoverRequest(s, d), nil)
 		p.stepf("%s streams from %s until it is in sync.", to, d.Holder.Name)
-		p.stepf("The primary shuts down, and %s is promoted. Open connections end, and new ones wait.", to)
+		if r.IsMirror() {
+			p.stepf("The programs on the mirror stop, and start on %s with all their data.", to)
+		} else {
+			p.stepf("The primary shuts down, and %s is promoted. Open connections end, and new ones wait.", to)
+		}
 		p.Plans = append(p.Plans, apiPlan(s, c))
 		return p.ActionPlan, err
 	case reconcile.PromoteInPlace:
 		p.stepf("The primary opens with the data that it has, and waits for no replica.")
 		p.stepf("Each replica is saved as a stray snapshot once its node is up, and is cloned anew.")
 	default:
-		p.stepf("The primary on %s is demoted: it acknowledges no further commit, and its connections are reset.", d.Holder.Name)
-		p.stepf("The copy on %s becomes the primary, with all databases: %s.", to, p.Promotion.Loss())
+		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
+		p.stepf("The copy on %s becomes the primary, with %s: %s.", to, cargoOf(r), p.Promotion.Loss())
 	}
 	p.warnOfLoss(d.RestorePlan)
 	return p.ActionPlan, nil
@@ -98,7 +102,7 @@ func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out a
 		return out, err
 	}
 	r := d.Instance
-	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *apiPromotion(s, d.Heir)}
+	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *apiPromotion(s, r.CustodyKey(), d.Heir)}
 	if d.Heir.Unproven && !req.AcceptLoss {
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the copy of %s on %s is not promoted: %s", r.Service, out.Promotion.Node, out.Promotion.Loss()),
 			Hint: "See the plan again."}

@@ -14,12 +14,20 @@ import (
 
 // A take-over of a server that replicates, or of a database in it, promotes a replica if it can.
 
-func apiPromotion(s *state.State, heir state.Replica) *api.Promotion {
-	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async}
+func apiPromotion(s *state.State, component string, heir state.Replica) *api.Promotion {
+	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async, Mirror: state.IsMirror(component)}
+}
+
+// cargoOf names what a promotion takes along.
+func cargoOf(r state.Instance) string {
+	if r.IsMirror() {
+		return "all mirrored data and their programs"
+	}
+	return "all databases"
 }
 
 func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.ActionPlan, error) {
-	r, promotion := d.Instance, apiPromotion(s, d.Heir)
+	r, promotion := d.Instance, apiPromotion(s, d.Instance.CustodyKey(), d.Heir)
 	p := newActionPlan("Promote the replica of %s on %s", r.Service, promotion.Node)
 	p.Promotion = promotion
 	lease, err := refusalAsAPI(d.Lease(s, force))
@@ -29,7 +37,7 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 	if lease.Term > 0 {
 		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, d.Holder.Name, lease.Term)
 	}
-	p.stepf("The replica becomes the primary, with all databases: %s.", promotion.Loss())
+	p.stepf("The replica becomes the primary, with %s: %s.", cargoOf(r), promotion.Loss())
 	p.warnOfLoss(d)
 	if lease.MayRun {
 		p.warnf("%s may still answer clients on %s: switch that machine off if you can", r.Service, d.Holder.Name)
@@ -53,7 +61,13 @@ func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component strin
 	}
 	node, _ := memberNamed(s, p.Promotion.Node) // the plan is of this State
 	replica, _ := s.Replication.At(component).Replica(node.ID)
-	if trouble := cmp.Or(replica.Problem, node.Sick); trouble != "" {
+	switch trouble := cmp.Or(replica.Problem, node.Sick); {
+	case trouble == "":
+	case trouble == reconcile.Unconfirmed:
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the copy on %s has been down since it was last known to be in sync: if its disk had failed before that, it lacks the newest writes", node.Name))
+	case state.IsMirror(component):
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the mirror may fail on %s: %s", node.Name, trouble))
+	default:
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the server may fail on %s: %s", node.Name, trouble))
 	}
 	if !p.Promotion.Unproven {
@@ -96,7 +110,9 @@ func checkHeirs(logged, planned *state.State, removed state.Node) error {
 		if found, _ := planned.Replication.At(component).Replica(heir.Node); all.Primary == removed.ID && heir.HasAll() && !found.HasAll() {
 			system, service, _ := state.SplitCustodyKey(component)
 			hint := fmt.Sprintf("See isonomia status --system %s.", system)
-			if removed.Down {
+			if removed.Down && state.IsMirror(component) {
+				hint = fmt.Sprintf("Take its data over first: isonomia restore --take-over --dry-run --system %s.", system)
+			} else if removed.Down {
 				hint = fmt.Sprintf("Take the server over first: isonomia restore %s --take-over --dry-run --system %s.", service, system)
 			}
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the replica of %s on %s is damaged", service, logged.NodeName(heir.Node)), Hint: hint}
@@ -147,7 +163,7 @@ func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.Restor
 			return out, err
 		}
 	}
-	out = api.Restored{Service: d.Instance.Service, Promotion: apiPromotion(s, d.Heir)}
+	out = api.Restored{Service: d.Instance.Service, Promotion: apiPromotion(s, d.Instance.CustodyKey(), d.Heir)}
 	if cmd.Forced {
 		out.MayRunOn = d.Holder.Name
 	}

@@ -167,6 +167,9 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		if !s.DependsOn(key, id) {
 			continue
 		}
+		if state.IsMirror(key) && state.Heir(s, key).Node == "" { // it ends, and the states on it speak for themselves
+			continue
+		}
 		var st api.RemovedState
 		st.System, st.Service, _ = state.SplitCustodyKey(key)
 		source := key
@@ -176,7 +179,7 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		}
 		best, _ := s.Successor(source, id)
 		if best.IsReplica() {
-			st.Promotion = apiPromotion(s, best.Replica)
+			st.Promotion = apiPromotion(s, source, best.Replica)
 		}
 		if !best.InReach {
 			st.DownNode = s.NodeName(best.Node)

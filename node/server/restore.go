@@ -64,7 +64,7 @@ func (n *Server) restore(ctx context.Context, req api.RestoreRequest) (api.Resto
 	}
 	source := api.RestoreSource{Generation: p.Source.Generation}
 	if p.Method == reconcile.RestoreByPromotion {
-		source.Promotion = apiPromotion(s, p.Heir)
+		source.Promotion = apiPromotion(s, p.Instance.CustodyKey(), p.Heir)
 	}
 	if err := checkAsPlanned(req, source); err != nil {
 		return api.Restored{}, err

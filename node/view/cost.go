@@ -141,6 +141,10 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 		return "Better: remove " + either("take_over: never", `take_over = "never"`) + " for " + services + ".", ""
 	case plan.RemedyReplicas:
 		return "Better, in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
+	case plan.RemedyMirror:
+		return whereToPaste(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
+	case plan.RemedySync:
+		return "That holds until the mirror is in sync.", ""
 	case plan.RemedyInstances:
 		return "Better, in " + services + " if it can run twice:", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
 	}
@@ -152,13 +156,20 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 		settings = append(settings, either("take_over: never", `take_over = "never"`))
 	}
 	if !isCompose { // HCL takes only one attribute on a line
-		return "Better, in the state block of " + services + ":", fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))
+		return whereToPaste(r, isCompose), fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))
 	}
-	paste = fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
-	if len(r.Writers) > 0 {
-		return "Better, in " + few(r.Writers) + ":", paste
+	return whereToPaste(r, isCompose), fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
+}
+
+// whereToPaste introduces a remedy that changes the policy of stores.
+func whereToPaste(r plan.Remedy, isCompose bool) string {
+	switch {
+	case !isCompose:
+		return "Better, in the state block of " + few(r.Services) + ":"
+	case len(r.Writers) > 0:
+		return "Better, in " + few(r.Writers) + ":"
 	}
-	return "Better, at the top of the file:", paste
+	return "Better, at the top of the file:"
 }
 
 func distinct(names []string) []string {

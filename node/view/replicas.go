@@ -2,9 +2,12 @@ package view
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -33,7 +36,7 @@ func replicas(s *state.State, system string, seen map[string]agent.Observation) 
 	for component, all := range s.Replication.Prefix(system + "/") {
 		lags := Lags(s, seen)[component]
 		for _, x := range all.Replicas {
-			out = append(out, replica(s, component, x, lags))
+			out = append(out, replica(s, component, x, lags, observedMirror(s, component, seen)))
 		}
 	}
 	slices.SortFunc(out, func(a, b api.Replica) int {
@@ -42,9 +45,21 @@ func replicas(s *state.State, system string, seen map[string]agent.Observation) 
 	return out
 }
 
-func replica(s *state.State, component string, x state.Replica, lags health.Lags) api.Replica {
+// observedMirror returns nil if a component is no mirror, or its primary said nothing.
+func observedMirror(s *state.State, component string, seen map[string]agent.Observation) *health.Mirror {
+	system, service, _ := state.SplitCustodyKey(component)
+	for _, r := range s.ServiceInstances(system, service) {
+		if isPrimary(s, r) {
+			return seen[r.Key].Mirror
+		}
+	}
+	return nil
+}
+
+func replica(s *state.State, component string, x state.Replica, lags health.Lags, mirror *health.Mirror) api.Replica {
 	out := api.Replica{Node: s.NodeName(x.Node), Status: string(x.Status), Port: x.Port, Reason: health.ReplicaTrouble(s, x, lags), Condition: api.ConditionDeploying}
 	out.System, out.Service, _ = state.SplitCustodyKey(component)
+	out.Mirror = state.IsMirror(component)
 	if lag := lags[x.Node]; lag.Streaming {
 		out.Lag = &api.ReplicaLag{Bytes: lag.Bytes, Seconds: lag.Time.Seconds()}
 	}
@@ -55,8 +70,11 @@ func replica(s *state.State, component string, x state.Replica, lags health.Lags
 		out.Condition = api.ConditionDegraded
 	case x.Status == state.Sync:
 		out.Condition = api.ConditionReady
+	case mirror != nil && out.Lag != nil:
+		out.PercentCopied = new(mirror.PercentCopied(lags[x.Node]))
+		out.Reason = fmt.Sprintf("%d%% copied, %s left", *out.PercentCopied, units.Bytes(out.Lag.Bytes))
 	case x.Whole:
-		out.Reason = "it has every commit, and can still be promoted"
+		out.Reason = "it has every " + plan.WriteNoun(component) + ", and can still be promoted"
 	case x.Unproven && x.Status != state.Async:
 		out.Reason = "not checked since the cluster was rebuilt"
 	case lags != nil && out.Lag == nil:

@@ -22,7 +22,7 @@ func (t *translator) database(s *service) {
 	}
 	for _, word := range slices.Concat([]string(s.Command), s.image.Cmd) {
 		if engine := database.EngineOf(word); engine != "" && engine != state.EnginePostgreSQL {
-			t.fail(s.database.at, "Remove it. With copies and backups, its data fail over from a snapshot.", "only PostgreSQL can have replicas, not %s", word)
+			t.fail(s.database.at, "Write mirror: true in its place.", "only PostgreSQL can have replicas, not %s", word)
 			break
 		}
 	}

@@ -84,19 +84,36 @@ func listOf(value any) []any {
 }
 
 // policy writes the attributes of a state block. Of each, the first extension that has it counts, and then the project's.
-func (t *translator) policy(extensions ...settings) {
-	var layers []settings
-	for _, x := range append(extensions, t.defaults) {
-		layers = append(layers, x, t.backups(x))
-	}
+func (t *translator) policy(ofServer bool, extensions ...settings) {
+	own := t.layers(extensions...)
+	layers := slices.Concat(own, t.layers(t.defaults))
 	if t.project.SecondCopy {
 		layers = append(layers, settings{t.defaults.at, map[string]any{"second_copy": true}})
 	}
 	for _, key := range attributesOf("state") {
-		if i := slices.IndexFunc(layers, func(s settings) bool { return s.has(key) }); i >= 0 {
-			t.pass(layers[i], key)
+		if key != keyMirror && key != keyStrict {
+			t.pass(firstWith(layers, key), key)
 		}
 	}
+	if !ofServer {
+		t.mirror(own, layers)
+	}
+}
+
+// layers returns the mappings in which extensions have attributes of a state block, in order of precedence.
+func (t *translator) layers(extensions ...settings) (all []settings) {
+	for _, x := range extensions {
+		all = append(all, x, t.backups(x))
+	}
+	return all
+}
+
+// firstWith returns empty settings if no layer has the key.
+func firstWith(layers []settings, key string) settings {
+	if i := slices.IndexFunc(layers, func(s settings) bool { return s.has(key) }); i >= 0 {
+		return layers[i]
+	}
+	return settings{}
 }
 
 func (t *translator) backups(extension settings) settings {

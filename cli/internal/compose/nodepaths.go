@@ -42,8 +42,12 @@ func (t *translator) nodeMount(s *service, m mount) {
 	case isTimeZone(source):
 		t.warn(m.at, "Mount it at the same path, or set TZ in environment.", "%s is not mounted", source)
 	default:
+		lack := "neither move nor get snapshots"
+		if !m.ReadOnly && t.isOn(firstWith(t.layers(s.extension, t.defaults), keyMirror), keyMirror) {
+			lack = "are not mirrored, and " + s.Name + " cannot fail over unless all nodes share them"
+		}
 		t.warn(m.at, fmt.Sprintf("Start its agent with --allow-owners %s (--allow-path gives the container other user ids there), or use a named volume.", source),
-			"%s is a path of the node: its files neither move nor get snapshots", source)
+			"%s is a path of the node: its files %s", source, lack)
 		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
 	}
 }

@@ -31,6 +31,7 @@ type store struct {
 	name     string
 	path     string // of its files on this machine; "" for a named volume
 	isVolume bool
+	ofServer bool       // it has the data of a server with replicas
 	policy   []settings // x-isonomia of the volume, then of its services
 	data     Data
 }
@@ -142,7 +143,7 @@ func (t *translator) mounts(s *service) {
 	case len(own) > 0 && s.replicas:
 		t.warn(s.at, "Mount a named volume there.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
 	case len(own) > 0 && !s.isJob:
-		t.block(s.at, "state", "", func() { t.policy(s.extension) })
+		t.block(s.at, "state", "", func() { t.policy(s.isServer(), s.extension) })
 	}
 }
 
@@ -190,6 +191,7 @@ func (t *translator) volume(s *service, m mount, from *store, subpath string) {
 		if t.set(m.at, "path", m.Target); from != nil {
 			from.policy = append(from.policy, s.extension)
 			s.sharesVolume = true
+			from.ofServer = from.ofServer || s.isServer()
 			from.data.ForUser = from.data.ForUser || !m.ReadOnly && !s.startsAsRoot()
 			t.set(m.at, "from", from.name)
 		}
@@ -332,7 +334,7 @@ func (t *translator) store(s *store) {
 			t.storeFiles(s)
 		}
 		if s.isVolume {
-			t.block(s.at, "state", "", func() { t.policy(s.policy...) })
+			t.block(s.at, "state", "", func() { t.policy(s.ofServer, s.policy...) })
 		}
 	})
 }

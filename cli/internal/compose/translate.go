@@ -65,6 +65,9 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 	if !t.diagnostics.HasErrors() {
 		t.parse()
 	}
+	if !t.diagnostics.HasErrors() {
+		t.checkMirror()
+	}
 	for _, d := range t.diagnostics {
 		d.Summary, d.Hint = p.variables.named(d.Summary), p.variables.named(d.Hint)
 		m.Diagnostics = append(m.Diagnostics, d)
@@ -118,6 +121,8 @@ func (t *translator) parse() {
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
 		d.Subject = t.origin(d.Subject.Line)
+		d.Summary = inYAML(d.Summary)
+		d.Hint = inYAML(d.Hint)
 		for i, related := range d.Related {
 			d.Related[i] = t.origin(related.Line)
 			d.Related[i].Note = related.Note

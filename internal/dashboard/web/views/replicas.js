@@ -1,6 +1,6 @@
-// The replicas of a database server, or those on a node.
+// The replicas of a database server or a mirror, or those on a node.
 import { table } from "../components/lists.js";
-import { section } from "../components/page.js";
+import { facts, section } from "../components/page.js";
 import { status, urgentFirst } from "../components/status.js";
 import { muted, nodeName, serviceName } from "../components/text.js";
 import { bytes, duration, NONE } from "../lib/format.js";
@@ -9,15 +9,44 @@ import { useQuery } from "../lib/query.js";
 
 /** @typedef {{replicas: Api["Replica"][], namedBy: "Node" | "Service"}} Props */
 
-/** @param {Api["Replica"]} replica */
-const standing = (replica) => html`${status(replica.condition, replica.status)}<p class="muted note">${replica.reason}</p>`;
-
-/** Lag changes without a change of State, so it is polled. @param {{replica: Api["Replica"]}} props */
-function Lag({ replica }) {
+/** Lag and progress change without a change of State, so they are polled. @param {Api["Replica"]} replica */
+function usePolled(replica) {
   const polled = useQuery("/v1/status", { system: replica.system }).data?.replicas;
-  const { lag } = polled?.find(({ service, node }) => service === replica.service && node === replica.node) ?? replica;
+  return polled?.find(({ service, node }) => service === replica.service && node === replica.node) ?? replica;
+}
+
+/** @param {{replica: Api["Replica"]}} props */
+function Standing({ replica }) {
+  const polled = usePolled(replica);
+  const { reason } = polled.status === replica.status ? polled : replica;
+  return html`${status(replica.condition, replica.status)}<p class="muted note">${reason}</p>`;
+}
+
+/** @param {{replica: Api["Replica"]}} props */
+function Lag({ replica }) {
+  const { lag, mirror } = usePolled(replica);
   if (!lag) return muted(NONE);
-  return lag.bytes === 0 ? "None" : `${bytes(lag.bytes)}, ${duration(lag.seconds)}`;
+  if (lag.bytes === 0) return "None";
+  return mirror ? bytes(lag.bytes) : `${bytes(lag.bytes)}, ${duration(lag.seconds)}`;
+}
+
+/** The disk with the mirrored data of a system. @param {{system: string}} props */
+export function Mirror({ system }) {
+  const polled = useQuery("/v1/status", { system }).data;
+  const primary = polled?.instances.find(({ mirrored, role }) => mirrored && role);
+  if (!primary) return null;
+  const replica = polled?.replicas?.find(({ mirror }) => mirror);
+  const disk = primary.mirror;
+  return section(
+    "Mirror",
+    facts([
+      ["Primary", nodeName(primary.node)],
+      ["Replica", replica ? nodeName(replica.node) : "None"],
+      ["Status", replica && h(Standing, { replica })],
+      ["Writes", disk?.held && status("down", "held")],
+      ["Size", disk && `${bytes(disk.used)} of ${bytes(disk.size)} used`],
+    ]),
+  );
 }
 
 /** @param {Props} props */
@@ -27,7 +56,7 @@ export const replicaSection = ({ replicas, namedBy }) =>
     "Replicas",
     table(urgentFirst(replicas), [
       [namedBy, (replica) => (namedBy === "Node" ? nodeName(replica.node) : serviceName(replica))],
-      ["Status", standing],
+      ["Status", (replica) => h(Standing, { replica })],
       ["Lag", (replica) => h(Lag, { replica }), "number"],
     ]),
   );

@@ -12,8 +12,11 @@ import { serviceLink, systemLink } from "../lib/router.js";
 import { EventTable } from "./events.js";
 import { Instances } from "./instances.js";
 import { Logs } from "./logs.js";
-import { replicaSection } from "./replicas.js";
+import { Mirror, replicaSection } from "./replicas.js";
 import { Snapshots } from "./snapshots.js";
+
+/** It has no program. @param {Api["Instance"]} instance */
+const isMirror = ({ container }) => container === "mirror";
 
 /** @param {string[]} names @param {Api["Status"]} status */
 function neighbours(names, { system, services }) {
@@ -69,8 +72,8 @@ function running(instances, replicas, of) {
   return [
     failed?.output && section(`Last output on ${failed.node}`, output(failed.output)),
     section("Instances", h(Instances, { instances, namedBy: "Node" })),
-    replicaSection({ replicas, namedBy: "Node" }),
-    h(Charts, { of, measures: serves ? ["cpu", "memory", "connections", "received", "sent"] : ["cpu", "memory"] }),
+    instances.some(({ mirrored }) => mirrored) ? h(Mirror, { system: of.system }) : replicaSection({ replicas, namedBy: "Node" }),
+    !instances.some(isMirror) && h(Charts, { of, measures: serves ? ["cpu", "memory", "connections", "received", "sent"] : ["cpu", "memory"] }),
   ];
 }
 
@@ -106,7 +109,7 @@ export function Service({ overview, system, service, tab }) {
       parents: [[system, systemLink(system)]],
       badge: state && badge(state.condition),
       about: dotted(state && `${state.ready} of ${state.wanted} ready`, described?.description ?? described?.type),
-      actions: actions?.map(actionButton),
+      actions: !instances.some(isMirror) && actions?.map(actionButton),
     }),
     tabs(
       { "": "Overview", logs: "Logs", events: "Events", ...((managed || !state) && { snapshots: "Snapshots" }) },

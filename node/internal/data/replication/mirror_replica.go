@@ -17,7 +17,7 @@ import (
 // offerTimeout allows for a proposal, and for the start of the relay.
 const offerTimeout = 4 * requestTimeout
 
-var errUnconfirmed = errors.New("its copy has been down since the primary last confirmed it, so only a person may promote it")
+var errUnconfirmed = errors.New(reconcile.Unconfirmed)
 
 // follower is what the passes of a mirror remember.
 type follower struct {

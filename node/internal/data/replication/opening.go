@@ -69,7 +69,11 @@ func (m *Manager) compare(ctx context.Context, component string, inspect func(co
 			m.emit(api.EventReplica, component, "after its crash it opens on a new timeline, because no replica in sync answers")
 			return own.Timeline, nil
 		case opening == reconcile.StandBack:
-			failure := fmt.Sprintf("its disk has lost WAL that the replica on %s has", s.NodeName(ahead))
+			lost := "WAL"
+			if state.IsMirror(component) {
+				lost = "writes"
+			}
+			failure := fmt.Sprintf("its disk has lost %s that the replica on %s has", lost, s.NodeName(ahead))
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryFaulty, Failure: failure, Ahead: ahead}
 			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, report))
 		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):

@@ -44,6 +44,7 @@ func (k *Cluster) collect(c *collector) {
 	k.collectProblems(c)
 	k.collectSystems(c)
 	k.collectReplicas(c)
+	k.collectMirrors(c)
 	k.collectBackups(c)
 	k.collectCertificates(c)
 }
@@ -97,6 +98,9 @@ func (k *Cluster) collectBackups(c *collector) {
 		backedUp.time(r.Last.At, name)
 	}
 	for of, component := range components(s) {
+		if state.IsMirror(component) { // it has no snapshots
+			continue
+		}
 		newest, _ := s.NewestSnapshot(plan.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
 		taken.time(newest.At, of.System, of.Name)
 		verified.time(lastProven(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)

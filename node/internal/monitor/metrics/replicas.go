@@ -1,6 +1,9 @@
 package metrics
 
-import "github.com/isonomia-mesh/isonomia/model/state"
+import (
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
 
 func (k *Cluster) collectReplicas(c *collector) {
 	define := func(name, help string) metric {
@@ -8,11 +11,11 @@ func (k *Cluster) collectReplicas(c *collector) {
 	}
 	var (
 		s       = k.State
-		wanted  = c.metric("cluster_replicas_wanted", "Replicas that the model of a database server asks for.", labelSystem, labelService)
-		primary = define("primary", "1 for the node of the server's primary, 0 for those of its replicas.")
-		inSync  = define("replica_in_sync", "1 if the replica has every acknowledged commit.")
-		bytes   = define("replica_lag_bytes", "WAL by which it is behind. Absent while it does not stream.")
-		seconds = define("replica_lag_seconds", "Time by which it is behind. Absent while it does not stream.")
+		wanted  = c.metric("cluster_replicas_wanted", "Replicas that the model of a database server or a mirror asks for.", labelSystem, labelService)
+		primary = define("primary", "1 for the node of the primary, 0 for those of its replicas.")
+		inSync  = define("replica_in_sync", "1 if the replica has every acknowledged write.")
+		bytes   = define("replica_lag_bytes", "WAL, or bytes of a mirror, by which it is behind. Absent while it does not stream.")
+		seconds = define("replica_lag_seconds", "Time by which a server's replica is behind. Absent while it does not stream.")
 	)
 	for of, component := range components(s) {
 		all := s.Replication.At(component)
@@ -27,8 +30,32 @@ func (k *Cluster) collectReplicas(c *collector) {
 			inSync.flag(replica.Status == state.Sync, labels...)
 			if lag := k.Seen.Lags[component][replica.Node]; lag.Streaming {
 				bytes(float64(lag.Bytes), labels...)
-				seconds(lag.Time.Seconds(), labels...)
+				if !state.IsMirror(component) {
+					seconds(lag.Time.Seconds(), labels...)
+				}
 			}
 		}
+	}
+}
+
+func (k *Cluster) collectMirrors(c *collector) {
+	var (
+		size = c.metric("cluster_mirror_size_bytes", "Size of a mirror's disk, on each of its nodes.", labelSystem)
+		used = c.metric("cluster_mirror_used_bytes", "How much of that is in use.", labelSystem)
+		held = c.metric("cluster_mirror_writes_held", "1 while its writes wait for the replica.", labelSystem)
+	)
+	bySystem := map[string]*health.Mirror{} // two generations may share the disk
+	for key, seen := range k.Seen.Instances {
+		if seen.Mirror == nil {
+			continue
+		}
+		if r := k.State.Instances.At(key); r.IsMirror() && k.State.Replication.At(r.CustodyKey()).Primary == r.Node {
+			bySystem[r.System] = seen.Mirror
+		}
+	}
+	for system, m := range bySystem {
+		size(float64(m.Size), system)
+		used(float64(m.Used), system)
+		held.flag(m.Held, system)
 	}
 }

@@ -1,0 +1,95 @@
+package compose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+)
+
+// The keys of x-isonomia for a mirror.
+const (
+	keyMirror = "mirror"
+	keyStrict = "strict"
+)
+
+// isOn reads a boolean in the spellings that Compose takes for its own. One that is absent is off.
+func (t *translator) isOn(s settings, key string) bool {
+	switch strings.ToLower(fmt.Sprint(s.values[key])) {
+	case "true", "yes", "y", "on":
+		return true
+	case "false", "no", "n", "off":
+		return false
+	}
+	if s.has(key) {
+		t.fail(s.at.in(key), "Write "+key+": true.", "%s must be true or false", key)
+	}
+	return false
+}
+
+// mirror writes that part of a state block. own are its layers without those of the file, which count only where they can.
+func (t *translator) mirror(own, layers []settings) {
+	if isUnmanaged := typed(firstWith(own, "managed").values["managed"]) == false; isUnmanaged {
+		layers = own
+	}
+	asked := firstWith(layers, keyMirror)
+	if !asked.has(keyMirror) {
+		t.refuseStrict(own)
+		return
+	}
+	isMirrored := t.isOn(asked, keyMirror)
+	t.set(asked.at.in(keyMirror), keyMirror, isMirrored)
+	if strict := firstWith(layers, keyStrict); t.isOn(strict, keyStrict) && isMirrored {
+		t.set(strict.at.in(keyStrict), keyStrict, true)
+	}
+}
+
+func (t *translator) refuseStrict(layers []settings) {
+	if strict := firstWith(layers, keyStrict); t.isOn(strict, keyStrict) {
+		t.fail(strict.at.in(keyStrict), "Add mirror: true. For replicas, write database: {replicas: 1, strict: true}.", "strict has no mirror for writes to wait for")
+	}
+}
+
+// checkMirror tells of each line that asks for a mirror, and gets none in the parsed model.
+func (t *translator) checkMirror() {
+	const (
+		needsVolume = "Mount a named volume where the data are. The volumes of an image count too, but config check does not see them."
+		hasReplicas = "Remove it: the replicas of database protect these data."
+	)
+	inVain := func(extension settings, hint, format string, args ...any) {
+		layers := t.layers(extension)
+		if asked := firstWith(layers, keyMirror); !asked.has(keyMirror) {
+			t.refuseStrict(layers)
+		} else if t.isOn(asked, keyMirror) {
+			t.warn(asked.at.in(keyMirror), hint, format, args...)
+		}
+	}
+	if !slices.ContainsFunc(t.Config.Services, (*config.Service).IsMirror) {
+		inVain(t.defaults, needsVolume, "mirror has no effect: the project has no volume to mirror")
+	}
+	for _, s := range t.services {
+		switch {
+		case s.isServer():
+			inVain(s.extension, hasReplicas, "mirror has no effect on %s", s.Name)
+		case !t.Config.Service(s.name).Mirrored:
+			inVain(s.extension, needsVolume, "mirror has no effect: %s has no volume to mirror", s.Name)
+		}
+	}
+	for name, volume := range t.project.spec.Volumes {
+		values, _ := volume.Extensions[extensionKey].(map[string]any)
+		extension := settings{place{"volumes", name, extensionKey}, values}
+		switch store := t.stores[modelName(namedVolume+name)]; {
+		case !extension.has(keyMirror):
+		case store == nil:
+			inVain(extension, "Mount it in a service, without driver_opts.", "mirror has no effect on the volume %s", name)
+		case store.ofServer:
+			inVain(extension, hasReplicas, "mirror has no effect on the volume %s", name)
+		}
+	}
+}
+
+var hclSwitch = pattern(`\b(mirror|strict|managed) = (true|false)\b`)
+
+// inYAML spells the switches of a state block as x-isonomia has them.
+func inYAML(text string) string { return hclSwitch().ReplaceAllString(text, "$1: $2") }

@@ -1,0 +1,110 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// mirrorPatience is how long a copy may stand still, and how long the log may take to release held writes.
+	mirrorPatience = 30 * time.Second
+	// mirrorFull is the room below which writes begin to fail.
+	mirrorFull = 16 << 20
+)
+
+// Mirror is what the node of a mirror's primary observes.
+type Mirror struct {
+	Size    int64  `json:"size"`
+	Used    int64  `json:"used"`
+	Free    int64  `json:"free"`
+	Cramped string `json:"cramped,omitempty"` // why it does not grow, although it should
+	Held    bool   `json:"held,omitempty"`    // writes wait
+	// Unchanged is how long Held and the Lag of its replica have been as they are.
+	Unchanged time.Duration `json:"unchanged,omitempty"`
+}
+
+// PercentCopied returns how much of the disk a replica has. It is 100 only if nothing is left.
+func (m Mirror) PercentCopied(lag Lag) int {
+	return int(100 * max(m.Size-lag.Bytes, 0) / max(m.Size, 1))
+}
+
+// SlowMirror returns a warning if the round trip between two nodes would cost a mirror's programs more than a slow disk does.
+func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
+	const (
+		noticeable    = 10 * time.Millisecond
+		tripsOfSQLite = 5 // for a transaction in its default journal mode
+	)
+	if roundTrip < noticeable {
+		return nil
+	}
+	roundTrip = roundTrip.Round(time.Millisecond)
+	return []string{fmt.Sprintf("a round trip between %s and %s takes %v, and each synced write to the mirror waits for it: a transaction of SQLite will take about %v. "+
+		"If that is too slow, place the services on nodes that are closer", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
+}
+
+// checkRoom reports a mirror that should have grown.
+func (e *examination) checkRoom(r state.Instance) {
+	m := e.seen.Instances[r.Key].Mirror
+	if m == nil || m.Cramped == "" {
+		return
+	}
+	p := Problem{Code: MirrorFilling, System: r.System, Service: r.Service, Hint: "isonomia df",
+		Message: withReason(fmt.Sprintf("the mirror has %d MiB free, and cannot grow", m.Free>>20), m.Cramped)}
+	if m.Free < mirrorFull {
+		p.Severity = Critical
+	}
+	e.add(p)
+}
+
+// whyHeld returns what the writes to a mirror wait for; "" if they do not, or only until the log has dropped the replica.
+func (e *examination) whyHeld(r state.Instance) string {
+	switch m := e.seen.Instances[r.Key].Mirror; {
+	case m == nil || !m.Held:
+	case e.s.PolicyOf(r.CustodyKey()).Strict:
+		return "the mirror is strict, and holds all writes until it has a replica"
+	case e.seen.Leader == "":
+		return "the mirror holds all writes, for it takes a quorum to go on without its replica"
+	case m.Unchanged > mirrorPatience:
+		return "the mirror holds all writes until the cluster has given up its replica"
+	}
+	return ""
+}
+
+// copying says how far the replica of a mirror is, and whether it gets on; "" if nothing is being copied.
+func (e *examination) copying(r state.Instance, node string) (how string, advances bool) {
+	m := e.seen.Instances[r.Key].Mirror
+	lag := e.seen.Lags[r.CustodyKey()][node]
+	switch {
+	case m == nil || !lag.Streaming:
+		return "", false
+	case m.Unchanged > mirrorPatience:
+		return fmt.Sprintf("the copy stands still at %d%%", m.PercentCopied(lag)), false
+	}
+	return "it is being filled", true
+}
+
+// logsHint returns the command that tells what an instance's service did, on one node if that is named. A mirror has no program.
+func logsHint(r state.InstanceSpec, node string) string {
+	switch {
+	case r.IsMirror():
+		return "isonomia events --service " + r.Service
+	case node == "":
+		return "isonomia logs " + r.Service
+	}
+	return "isonomia logs " + r.Service + " --on " + node
+}
+
+// takeOverHint returns the command that shows how a server or a mirror can go on without its primary.
+func takeOverHint(s *state.State, r *state.Instance) string {
+	switch heir := state.Heir(s, r.CustodyKey()); {
+	case !r.IsMirror():
+		return "isonomia restore " + r.Service + " --take-over --dry-run"
+	case heir.Node == "":
+		return "isonomia restore --take-over --dry-run"
+	case s.Nodes.At(heir.Node).Down:
+		return seeMembers
+	}
+	return "isonomia promote " + r.Service + " --dry-run"
+}
