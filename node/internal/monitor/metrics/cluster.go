@@ -98,9 +98,6 @@ func (k *Cluster) collectBackups(c *collector) {
 		backedUp.time(r.Last.At, name)
 	}
 	for of, component := range components(s) {
-		if state.IsMirror(component) { // it has no snapshots
-			continue
-		}
 		newest, _ := s.NewestSnapshot(plan.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
 		taken.time(newest.At, of.System, of.Name)
 		verified.time(lastProven(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)
@@ -118,7 +115,7 @@ func (k *Cluster) collectBackups(c *collector) {
 func components(s *state.State) map[usage.Service]string {
 	keys := map[usage.Service]string{}
 	for _, r := range s.Instances.Refs("") {
-		if r.Managed && !r.Obsolete {
+		if r.HasSnapshots() && !r.Obsolete {
 			keys[usage.Service{System: r.System, Name: r.Service}] = r.CustodyKey()
 		}
 	}

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"slices"
+
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -17,15 +19,16 @@ func (k *Cluster) collectReplicas(c *collector) {
 		bytes   = define("replica_lag_bytes", "WAL, or bytes of a mirror, by which it is behind. Absent while it does not stream.")
 		seconds = define("replica_lag_seconds", "Time by which a server's replica is behind. Absent while it does not stream.")
 	)
-	for of, component := range components(s) {
-		all := s.Replication.At(component)
-		if all.Primary == "" {
+	for component, all := range s.Replication.All() {
+		system, service, _ := state.SplitCustodyKey(component)
+		isWanted := func(r state.Instance) bool { return r.Replicates && !r.Obsolete }
+		if all.Primary == "" || !slices.ContainsFunc(s.ServiceInstances(system, service), isWanted) {
 			continue
 		}
-		wanted(float64(s.PolicyOf(component).Replicas), of.System, of.Name)
-		primary(1, of.System, of.Name, s.NodeName(all.Primary))
+		wanted(float64(s.PolicyOf(component).Replicas), system, service)
+		primary(1, system, service, s.NodeName(all.Primary))
 		for _, replica := range all.Replicas {
-			labels := []string{of.System, of.Name, s.NodeName(replica.Node)}
+			labels := []string{system, service, s.NodeName(replica.Node)}
 			primary(0, labels...)
 			inSync.flag(replica.Status == state.Sync, labels...)
 			if lag := k.Seen.Lags[component][replica.Node]; lag.Streaming {
