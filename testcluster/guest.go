@@ -28,6 +28,11 @@ func WithGuests(count int, megabytes int) Option {
 	}
 }
 
+// WithGuestRelease gives the guest with an index among the nodes another Debian.
+func WithGuestRelease(index int, release qemu.Release) Option {
+	return func(c *config) { c.guestReleases = map[int]qemu.Release{index: release} }
+}
+
 const (
 	guestTimeout = 5 * time.Minute // for a boot, or an agent's first answer
 	guestUnit    = "isonomia"
@@ -45,13 +50,14 @@ type guest struct {
 	dir     string
 	qemu    []string
 	console boundedBuffer
+	ended   chan struct{} // closed when the emulator of the last boot has
 }
 
 // newGuest must be called from the goroutine of the test.
 func newGuest(n *Node) *guest {
 	m := n.machine
 	g := &guest{m: m, dir: filepath.Join(n.dir, "guest")}
-	debian := qemu.Debian(n.c.t, qemu.Debian13, g.dir, n.Name, m.at().String(), ObserverHost)
+	debian := qemu.Debian(n.c.t, cmp.Or(n.c.config.guestReleases[n.index], qemu.Debian13), g.dir, n.Name, m.at().String(), ObserverHost)
 	debian.Flags = append(debian.Flags, qemu.Hardware(n.c.config.guestMegabytes, fmt.Sprint("p", m.number), hardwareAddress(m.number))...)
 	for tag, dir := range map[string]string{"bin": n.c.bin, "etc": m.etc} {
 		debian.Flags = append(debian.Flags, "-virtfs", fmt.Sprintf("local,path=%s,mount_tag=%s,security_model=none,readonly=on", dir, tag))
@@ -72,7 +78,10 @@ func (g *guest) boot(h *host) error {
 	}
 	ctx, ended := context.WithTimeout(context.Background(), guestTimeout)
 	defer ended()
+	exited := make(chan struct{})
+	g.ended = exited
 	go func() {
+		defer close(exited)
 		defer ended()
 		_ = emulator.Wait() // the console says why
 	}()
@@ -117,7 +126,8 @@ func (g *guest) run(ctx context.Context, argv ...string) Result {
 // agentCommand runs an agent as a unit of systemd, and lasts as long. Meanwhile its socket is where that of any node is.
 func (g *guest) agentCommand(agent, env []string) []string {
 	forward := []string{"-oStreamLocalBindUnlink=yes", "-L", filepath.Join(g.m.disk, "api.sock") + ":" + dataDir + "/api.sock"}
-	unit := []string{"systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=" + guestUnit, "-pDelegate=yes", "-pKillMode=process", "-pOOMScoreAdjust=-500", "env"}
+	unit := []string{"systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=" + guestUnit, "-pDelegate=yes", "-pKillMode=process", "-pOOMScoreAdjust=-500",
+		"-pAfter=network.target ssh.service dbus.service", "env"}
 	return g.ssh(forward, slices.Concat(unit, env, agent)...)
 }
 
@@ -125,4 +135,20 @@ func (g *guest) signalAgent(sig syscall.Signal) error {
 	ctx, cancel := context.WithTimeout(context.Background(), guestTimeout)
 	defer cancel()
 	return g.run(ctx, "systemctl", "kill", "--kill-whom=main", fmt.Sprintf("--signal=%d", sig), guestUnit).Failure()
+}
+
+// ShutDown has a guest's systemd switch it off, and waits for that.
+func (n *Node) ShutDown() {
+	n.c.t.Helper()
+	g := n.machine.guest
+	ctx, cancel := context.WithTimeout(context.Background(), guestTimeout)
+	defer cancel()
+	n.expectEnd()
+	go g.run(ctx, "systemctl", "poweroff") // its connection may never end
+	select {
+	case <-g.ended:
+	case <-ctx.Done():
+		n.c.t.Fatalf("%s does not shut down:\n%s", n.Name, g.console.String())
+	}
+	n.PowerOff()
 }

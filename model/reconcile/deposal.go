@@ -15,7 +15,7 @@ const SuspectPatience = 10 * time.Minute
 // are no such faults.
 func Successors(s *state.State, component string) []string {
 	all := s.Replication.At(component)
-	cannotStay := all.Behind || s.Nodes.At(all.Primary).HasBrokenDisk() || isLeaving(s, component)
+	cannotStay := all.Behind || all.Cause == MirrorDiskFails || s.Nodes.At(all.Primary).HasBrokenDisk() || isLeaving(s, component)
 	return slices.DeleteFunc(BestCopies(s, component, nil), func(id string) bool {
 		replica, _ := all.Replica(id)
 		return !replica.HasAll() || replica.Problem != "" || s.Nodes.At(id).Sick != "" || slices.Contains(all.Suspects, id) && !cannotStay

@@ -8,6 +8,9 @@ import (
 
 // The rules of replicas say which node has a mirror, and for whom its writes wait. This file says what a node does with its copy.
 
+// MirrorDiskFails is the cause of a failure that stays on its node.
+const MirrorDiskFails state.PrimaryCause = "disk"
+
 // DiskState says how far a node can rely on its copy of a mirror, by the copy's own word.
 type DiskState int
 

@@ -23,7 +23,7 @@ echo '127.0.0.1 localhost' >root/etc/hosts
 : >root/etc/resolv.conf
 chroot root systemctl enable systemd-networkd systemd-network-generator
 chroot root systemctl mask timers.target getty.target e2scrub_reap.service
-chroot root /usr/lib/systemd/systemd-update-done
+[ $release = bookworm ] || chroot root /usr/lib/systemd/systemd-update-done
 # The profiles of a hundred programs that are not installed take a minute to compile.
 find root/etc/apparmor.d -maxdepth 1 -type f ! -name runc ! -name crun ! -name unprivileged_userns -delete
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	_ "embed"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -86,12 +85,10 @@ func Debian(t testing.TB, release Release, dir, hostname, address, gateway strin
 	if out, err := exec.CommandContext(t.Context(), "cp", "--sparse=always", made+"/disk", made+"/key", made+"/key.pub", dir).CombinedOutput(); err != nil {
 		t.Fatalf("copy the disk: %v\n%s", err, out)
 	}
-	network := fmt.Sprintf("[Match]\nName=eth0\n[Network]\nAddress=%s/16\nGateway=%s\nLinkLocalAddressing=no\n", address, gateway)
 	return Machine{
 		Arch: AMD64, Kernel: made + "/kernel", Initrd: made + "/initrd",
-		Parameters: fmt.Sprintf("root=/dev/vda rw net.ifnames=0 systemd.hostname=%s systemd.set_credential_binary=network.network.wired:%s",
-			hostname, base64.StdEncoding.EncodeToString([]byte(network))),
-		Flags: []string{"-drive", "format=raw,if=virtio,cache=unsafe,file=" + dir + "/disk"},
+		Parameters: fmt.Sprintf("root=/dev/vda rw net.ifnames=0 systemd.hostname=%s ip=%s::%s:255.255.0.0::eth0:off", hostname, address, gateway),
+		Flags:      []string{"-drive", "format=raw,if=virtio,cache=unsafe,file=" + dir + "/disk"},
 	}
 }
 

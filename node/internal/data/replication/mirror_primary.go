@@ -238,7 +238,7 @@ func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
 	case r.Phase == state.Failed:
 		return state.Vitals{Fault: "its disk does not open: " + r.Reason}
 	case status.Up && status.Disk == drbd.Diskless, x.diskFails():
-		return state.Vitals{Fault: "its disk fails"}
+		return state.Vitals{Fault: faultOfDisk}
 	case !status.Mounted:
 		return state.Vitals{Fault: "its disk is not mounted"}
 	}

@@ -21,6 +21,8 @@ const (
 	reportPause = 10 * time.Second
 	// leastRoom is the free space below which a server's writes fail.
 	leastRoom = 1 << 20
+
+	faultOfDisk = "its disk fails"
 )
 
 // watch tells the log when the primary has failed, and when it serves again. It needs no disk for that.
@@ -68,7 +70,11 @@ func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Ins
 		switch failure := pulse.Failure(s.PolicyOf(l.component)); {
 		case failure != "" && all.Failure == "" && time.Since(failedAt) > reportPause:
 			failedAt = time.Now()
-			err := l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component, Cause: state.PrimaryFaulty, Failure: failure})
+			report := state.ReportPrimary{Component: l.component, Cause: state.PrimaryFaulty, Failure: failure}
+			if failure == faultOfDisk && state.IsMirror(l.component) {
+				report.Cause = reconcile.MirrorDiskFails
+			}
+			err := l.reportPrimary(ctx, s, report)
 			if refused := new(state.ResultError); errors.As(err, &refused) {
 				return // it has been replaced
 			}
@@ -88,7 +94,7 @@ func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 	v := p.member(p.component).Vitals(ctx)
 	// A server may wait for its disk where it reports no wait, or seem to wait for a lock. This sync then hangs too.
 	if seemsWell := v == (state.Vitals{}); seemsWell && p.diskFails() {
-		v.Fault = "its disk fails"
+		v.Fault = faultOfDisk
 	}
 	return v
 }

@@ -1,0 +1,233 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	mirrorTimeout = 4 * time.Minute
+	mirrorLine    = "x-isonomia: {mirror: true}\n"
+	labSystem     = "lab"
+	labMirrorDir  = dataDir + "/state/" + labSystem + "/mirror-disk@mirror"
+	onGuests      = "placement: {nodes: [n2, n3]}"
+
+	// labImage takes the writer, and further programs.
+	labImage = `cd "$0"; mkdir -p files/bin files/etc files/tmp
+cp "$1" files/bin/mirrorwriter; shift
+cp -L --parents /bin/busybox "$@" $(ldd /bin/busybox "$@" | grep -o '/lib[^ ]*' | sort -u) files
+ln -s busybox files/bin/sh
+echo root:x:0:0::/:/bin/sh > files/etc/passwd
+tar -C files --numeric-owner -cf layer.tar .
+echo '{"config": {}}' > config.json
+echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json
+tar -cf image.tar config.json manifest.json layer.tar`
+
+	labWeb = `
+  web:
+    image: ./image.tar
+    entrypoint: [mirrorwriter]
+    volumes: ["data:/data"]
+    x-isonomia: {ingress: {host: localhost, port: 80, tls: "off"}, ` + onGuests + `}
+`
+	labDatabase = `  db:
+    image: ./image.tar
+    entrypoint: [mariadbd, --no-defaults, --datadir=/db, --socket=/tmp/socket, --user=root, --skip-grant-tables, --skip-name-resolve, --skip-ssl,
+      --innodb-log-file-size=8M, --innodb-buffer-pool-size=16M, --innodb-temp-data-file-path=../tmp/temp:3M:autoextend, --key-buffer-size=1M, --aria-pagecache-buffer-size=1M]
+    expose: [3306]
+    volumes: ["db:/db"]
+    x-isonomia: {` + onGuests + `}
+`
+)
+
+var mirrorWriterOnce = sync.OnceValues(func() (string, error) {
+	return build("mirrorwriter", "./testcluster/mirrorwriter", false, "-ldflags=-s -w")
+})
+
+// mirrorSite is a system with a mirror on n2 and n3. n1 is the third voter, and takes the owner's commands.
+type mirrorSite struct {
+	t      *testing.T
+	c      *Cluster
+	system string
+	// primary and replica are those of the last awaitPair.
+	primary, replica *Node
+}
+
+func (s *mirrorSite) status() (Status, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
+	defer cancel()
+	return s.c.Node(0).API().Status(ctx, s.system, false)
+}
+
+// await is Await at a pace that leaves emulated machines time for their work.
+func (s *mirrorSite) await(what string, holds func(Status) bool) {
+	s.t.Helper()
+	pace := time.Tick(time.Second)
+	Await(s.t, what, mirrorTimeout, func() error {
+		<-pace
+		status, err := s.status()
+		if err != nil || !holds(status) {
+			return errors.Join(err, fmt.Errorf("%s %+v", phases(status), status.Replicas))
+		}
+		return nil
+	})
+}
+
+func isMirrorInSync(status Status) bool {
+	return slices.ContainsFunc(status.Replicas, func(r api.Replica) bool { return r.Service == "mirror-disk" && r.Status == "sync" })
+}
+
+// awaitPair waits until all is active, and the mirror in sync.
+func (s *mirrorSite) awaitPair() {
+	s.t.Helper()
+	s.await("a mirror in sync", func(status Status) bool {
+		for _, r := range status.Instances {
+			if r.Phase != phaseActive || r.Obsolete {
+				return false
+			}
+			if r.Service == "mirror-disk" {
+				s.primary = s.c.NodeNamed(r.Node)
+			}
+		}
+		return isMirrorInSync(status) && !slices.ContainsFunc(status.Replicas, func(r api.Replica) bool { return r.Reason != "" })
+	})
+	s.replica = s.c.Node(3 - s.primary.index)
+}
+
+func (s *mirrorSite) awaitHeir() {
+	s.t.Helper()
+	s.await("all on "+s.replica.Name, func(status Status) bool {
+		return !slices.ContainsFunc(status.Instances, func(r Instance) bool { return !r.Obsolete && (r.Node != s.replica.Name || r.Phase != phaseActive) })
+	})
+}
+
+func (s *mirrorSite) sh(n *Node, script string) string {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), mirrorTimeout)
+	defer cancel()
+	r := n.Exec(ctx, "/bin/sh", "-ec", script)
+	deployed(s.t, r)
+	return r.Stdout
+}
+
+func (s *mirrorSite) explainFailure() {
+	if !s.t.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, command := range []string{"status", "events"} {
+		r := s.c.Node(0).CLI(ctx, command, "--system", s.system)
+		s.t.Log(r.Stdout[max(0, len(r.Stdout)-9000):], r.Stderr)
+	}
+	for _, n := range s.c.Nodes()[1:] {
+		s.t.Log(n.Name, n.Exec(ctx, "/bin/sh", "-c", "cat /proc/drbd; dmesg | tail -n 50").Stdout)
+	}
+}
+
+// mirrorLab is a mirrorSite with writers.
+type mirrorLab struct {
+	mirrorSite
+	project  volumeProject
+	services string
+	browser  *appBrowser
+	writers  *mirrorWriters
+
+	agentless bool // see shutDownHeld
+}
+
+func startGuestPair(t *testing.T, options ...Option) *Cluster {
+	t.Setenv(RaceEnv, "") // emulation is slow enough
+	c := Start(t, 3, append(options, WithGuests(2, 1024))...)
+	c.AwaitVoters(3)
+	return c
+}
+
+// newMirrorLab deploys the writer without a mirror, and adds the line while it is in use.
+func newMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
+	needs(t, "/bin/busybox")
+	l := &mirrorLab{mirrorSite: mirrorSite{t: t, c: c, system: labSystem}, services: labWeb, browser: ingressAt(t, c.Node(0))}
+	t.Cleanup(l.explainFailure)
+	l.project = volumeProject{t, c.Node(0), writeModel(t, nil, nil), labSystem}
+	programs := []string{must(t, mirrorWriterOnce)}
+	if slices.Contains(kinds, byMariaDB) {
+		l.services += labDatabase
+		programs = append(programs, "/usr/sbin/mariadbd", "/usr/bin/mariadb")
+	}
+	makeImage(t, labImage, l.project.dir, programs...)
+	deployed(t, l.deploy(""))
+	l.writers = startMirrorWriters(t, c, kinds)
+	l.round("the line is added", func(l *mirrorLab) {
+		l.awaitAcks()
+		r := l.deploy(mirrorLine)
+		deployed(t, r)
+		t.Log(r.Stdout, r.Stderr)
+	})
+	return l
+}
+
+func (l *mirrorLab) deploy(line string, args ...string) Result {
+	return l.project.up(l.services+"volumes: {data: , db: }\n"+line, args...)
+}
+
+func (l *mirrorLab) awaitAcks() {
+	l.t.Helper()
+	l.writers.awaitAcks(l.t, time.Now())
+}
+
+// repair ends the faults of network and machines.
+func (l *mirrorLab) repair() {
+	l.c.Heal()
+	succeeded(l.t, l.c.each(l.c.Nodes(), func(n *Node) error {
+		if _, err := n.machine.running(); err != nil {
+			return errors.Join(n.machine.switchOn(n.Name), n.startAgent())
+		}
+		if !n.agentAlive() {
+			return n.startAgent()
+		}
+		return nil
+	}))
+}
+
+// round makes a fault, repairs it, and judges what the writers were told.
+func (l *mirrorLab) round(name string, fault func(*mirrorLab)) {
+	l.t.Helper()
+	began := time.Now()
+	l.t.Logf("%s %s", began.Format(time.TimeOnly), name)
+	fault(l)
+	l.repair()
+	l.awaitAcks()
+	l.awaitPair()
+	l.awaitAcks()
+	l.judge(began.Add(-time.Minute))
+
+	acks, _ := l.writers.since(began)
+	var longest time.Duration
+	last := began
+	for _, a := range acks {
+		longest = max(longest, a.ended.Sub(last))
+		last = a.ended
+	}
+	l.t.Logf("  %d writes in %v, none for %v; the primary is on %s", len(acks), time.Since(began).Round(time.Second), longest.Round(100*time.Millisecond), l.primary.Name)
+}
+
+func (l *mirrorLab) judge(since time.Time) {
+	l.t.Helper()
+	acks, _ := l.writers.since(since)
+	if lost := l.writers.lost(l.t, l.browser, acks); len(lost) > 0 {
+		l.t.Fatalf("acknowledged and lost: %s", strings.Join(lost, ", "))
+	}
+	if twice := acksAtOnce(acks); twice != "" {
+		l.t.Fatalf("two nodes acknowledge: %s", twice)
+	}
+}
