@@ -99,7 +99,7 @@ func (s *sim) lapse(n *simNode, late bool) {
 		term, revoked := n.permits.Term(s.log[n.seen], n.id, spec.LeaseKey())
 		_, kill := reconcile.Extension(term, cmp.Or(spec.Spec.Grace, types.Grace))
 		switch {
-		case !revoked && (term == state.Unlimited || term > 0 && reconcile.FailsOver(s.log[n.seen], spec) || s.now.Before(n.lease.Add(kill-reconcile.LeaseKill))):
+		case !revoked && (term == state.Unlimited || term > 0 && reconcile.OutlivesAgent(s.log[n.seen], spec.LeaseKey()) || s.now.Before(n.lease.Add(kill-reconcile.LeaseKill))):
 			if n.frozen[key] {
 				s.note("%s: %s thaws", n.id, key)
 				s.thawed++

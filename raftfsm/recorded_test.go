@@ -177,6 +177,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordSiblings()
 	s.recordRewiring()
 	s.recordReplicas()
+	s.recordMirror()
 	s.recordReloads()
 	s.recordTrialSecrets()
 	s.deploy("aborted", s.simModel(7, "2", ""))

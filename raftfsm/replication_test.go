@@ -36,7 +36,7 @@ func (w *simWAL) contains(last, record int) bool {
 }
 
 // followsWAL reports whether the rules of commit apply to an instance, and not those for other states.
-func followsWAL(r state.InstanceSpec) bool { return r.Replicates || r.Carrier != "" }
+func followsWAL(r state.InstanceSpec) bool { return r.IsReplicable() || r.Mirrored }
 
 // simPostgres is the server on one node.
 type simPostgres struct {
@@ -82,7 +82,7 @@ func (s *sim) followRule(n *simNode) {
 
 // replicate gives each server a turn, by the State that its own node sees.
 func (s *sim) replicate() {
-	if s.state.Replication.Len() == 0 {
+	if s.state.Replication.Len() == 0 || s.mirrors {
 		return
 	}
 	for _, n := range s.nodes {
@@ -223,7 +223,7 @@ service "client" {
 func (s *sim) until(what string, holds func() bool) {
 	for end := s.now.Add(5 * time.Minute); !holds(); s.turn() {
 		if s.now.After(end) {
-			s.fatal("not within five minutes: %s; %+v, %+v", what, s.state.Replication.At(simCarrier), s.state.Leases.At(state.LeaseKeyOf(simCarrier)))
+			s.fatal("not within five minutes: %s; %+v, %+v", what, maps.Collect(s.state.Replication.All()), maps.Collect(s.state.Leases.All()))
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 // State.
 type sim struct {
 	siblings bool // its models have per_node
+	mirrors  bool
 
 	simCounts
 	wal     simWAL
@@ -58,6 +59,7 @@ type simLate struct {
 type simNode struct {
 	simLeases
 	pg       simPostgres
+	drbd     simDRBD
 	ailment  simAilment
 	ailing   time.Time // since when
 	id       string
@@ -359,6 +361,7 @@ func (s *sim) turn() {
 	s.lead()
 	s.write()
 	s.replicate()
+	s.mirror()
 	s.check()
 }
 
@@ -367,7 +370,7 @@ func (s *sim) snapshot(n *simNode) {
 	for _, key := range sorted(n.procs) {
 		p := n.procs[key]
 		r, ok := s.state.Instances.Get(key)
-		if !ok || !p.Running || !r.Managed || r.Phase != state.Active || s.rng.IntN(15) > 0 {
+		if !ok || !p.Running || !r.HasSnapshots() || r.Phase != state.Active || s.rng.IntN(15) > 0 {
 			continue
 		}
 		snap := state.Snapshot{System: r.System, Service: r.Service, Container: r.Container, ID: fmt.Sprintf("%s=%d", r.Service, n.disk[r.Service]), Node: n.id, At: s.now}
@@ -573,6 +576,9 @@ func (s *sim) perform(n *simNode, b simStep) {
 	}
 	n.mark(reconcile.Marks(st, b.step), max(claim, st.Index))
 	if starts := b.step.Kind == reconcile.StepStart || b.step.Kind == reconcile.StepRepair; starts && !s.opens(n, r) {
+		return
+	}
+	if !s.mirrorAllows(n, r, b.step.Kind) {
 		return
 	}
 	s.takeData(n, r, b.step.Kind)
@@ -921,6 +927,7 @@ func (s *sim) quiet() string {
 func (s *sim) crash(n *simNode) {
 	s.note("%s: power off", n.id)
 	n.lease, n.seen, n.stale, n.oldKeeper = time.Time{}, n.journal, true, false
+	n.drbd.down()
 	clear(n.ended)
 	clear(n.marks)
 	n.up, n.since = false, s.now
