@@ -60,13 +60,14 @@ dist-check: dist ## a quicker make dist into bin/, and a check of each file
 	internal/packaging/check $(VERSION) $(DIST) $(TARGETS)
 
 # Clusters leave a tenth of the processors idle. The targets that only compute use that, at the lowest priority.
+# Emulated machines need all of them.
 # Other platforms are only type-checked, by test-long.
 ci: ## what CI runs, with the time of each target
 	@run() { local failed= began target; for target; do began=$$SECONDS; \
 	    $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
 	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
 	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
-	run demo ci-tools test || status=1; \
+	run demo ci-tools test soak-powercut || status=1; \
 	(renice -n 19 $$BASHPID >/dev/null; TARGETS=linux/$$(go env GOHOSTARCH) run lint dist-check) >$$log 2>&1 & aside=$$!; \
 	run test-long race-quick || status=1; \
 	wait $$aside || status=1; cat $$log; exit $$status
@@ -126,6 +127,8 @@ soak: ## every part of the soak, one after the other; then make servers and dist
 soak-%: ## one part, in at most half an hour; make soak-list names them
 	@$(INSTALL) soak-$*
 	ISONOMIA_SOAK=1 TESTFLAGS="-v $$TESTFLAGS" $(SOAK) $*
+
+soak-mirror: TESTFLAGS := -timeout 3h $(TESTFLAGS)
 
 soak-quick: ## each test of the soak, or of PARTS, once with few seeds; agents run under the race detector
 	@$(INSTALL) race $(PARTS:%=soak-%)

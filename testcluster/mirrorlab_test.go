@@ -153,8 +153,8 @@ func startGuestPair(t *testing.T, options ...Option) *Cluster {
 	return c
 }
 
-// newMirrorLab deploys the writer without a mirror, and adds the line while it is in use.
-func newMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
+// idleMirrorLab has the project for some kinds of writes, and nothing deployed.
+func idleMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
 	needs(t, "/bin/busybox")
 	l := &mirrorLab{mirrorSite: mirrorSite{t: t, c: c, system: labSystem}, services: labWeb, browser: ingressAt(t, c.Node(0))}
 	t.Cleanup(l.explainFailure)
@@ -165,6 +165,12 @@ func newMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
 		programs = append(programs, "/usr/sbin/mariadbd", "/usr/bin/mariadb")
 	}
 	makeImage(t, labImage, l.project.dir, programs...)
+	return l
+}
+
+// newMirrorLab deploys the writer without a mirror, and adds the line while it is in use.
+func newMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
+	l := idleMirrorLab(t, c, kinds...)
 	deployed(t, l.deploy(""))
 	l.writers = startMirrorWriters(t, c, kinds)
 	l.round("the line is added", func(l *mirrorLab) {

@@ -1,0 +1,100 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	labPostgreSQL = `  pg:
+    image: localhost:5000/postgres:1
+    environment: {POSTGRES_PASSWORD: of-the-lab}
+    volumes: ["db:/var/lib/postgresql/data"]
+    x-isonomia: {database: {replicas: 1}, start_deadline: 10m, ` + onGuests + `}
+`
+	// drbdByHand takes the addresses of this node and of its peer.
+	drbdByHand = `fallocate -l 400M /data.img; fallocate -l 8M /meta.img
+data=$(losetup --show --direct-io=on -f /data.img) meta=$(losetup --show --direct-io=on -f /meta.img)
+drbdmeta --force 0 v08 $meta flex-external create-md </dev/null
+drbdsetup new-resource hand; drbdsetup new-minor hand 0 0; drbdsetup attach 0 $data $meta flexible
+drbdsetup connect hand %s:7000 %s:7000 --protocol=C --connect-int=2`
+	mountByHand = `until grep -q '^ *0: cs:Connected' /proc/drbd; do sleep 1; done
+drbdsetup new-current-uuid 0 --clear-bitmap; drbdsetup primary 0; mkfs.xfs -qK /dev/drbd0; mount /dev/drbd0 /mnt`
+	// timedCommits takes a directory, and prints the commits of a second.
+	timedCommits = `cd %s; sqlite3 timed.db 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (n)' >/dev/null; began=$(date +%%s%%N)
+yes 'INSERT INTO t VALUES (1);' | head -n 100 | sqlite3 timed.db; echo $((100000000000 / ($(date +%%s%%N) - began)))`
+)
+
+// TestMirrorFigures prints the commits of a mirror beside those of DRBD alone, and its failovers beside PostgreSQL's.
+//
+//soak:mirrorfigures
+func TestMirrorFigures(t *testing.T) {
+	soak.Only(t)
+	Require(t)
+	images := appImages(t)
+	l := idleMirrorLab(t, startGuestPair(t))
+	serveImages(t, l.c.Node(0), images)
+	deployed(t, l.deploy(mirrorLine))
+	l.awaitPair()
+	l.compareCommits()
+
+	l.services += labPostgreSQL
+	deployed(t, l.deploy(mirrorLine))
+	written := 0
+	for _, megabytes := range []int{200, 2000} {
+		l.repair()
+		l.awaitPair()
+		for ; written < megabytes; written += 200 {
+			l.sh(l.primary, fmt.Sprintf("xfs_io -fdc 'pwrite -q -b 1m 0 200m' %s/mount/state/volume-data/live/%d", labMirrorDir, written))
+		}
+		l.compareFailover(megabytes)
+	}
+}
+
+func (l *mirrorLab) compareCommits() {
+	l.sh(l.primary, fmt.Sprintf(drbdByHand, l.primary.Address(), l.replica.Address()))
+	l.sh(l.replica, fmt.Sprintf(drbdByHand, l.replica.Address(), l.primary.Address()))
+	l.sh(l.primary, mountByHand)
+	for _, trip := range []time.Duration{20 * time.Millisecond, 0} {
+		l.c.Shape(l.primary, l.replica, Path{RTT: trip})
+		pair := fmt.Sprintf(timedCommits+"\n"+timedCommits+"\n", labMirrorDir+"/mount", "/mnt")
+		l.t.Logf("commits a second at %v, mirrored and by hand in turn: %v", trip, strings.Fields(l.sh(l.primary, strings.Repeat(pair, 3))))
+	}
+	l.sh(l.primary, "umount /mnt; drbdsetup down hand")
+	l.sh(l.replica, "drbdsetup down hand")
+}
+
+func (l *mirrorLab) compareFailover(megabytes int) {
+	l.await("PostgreSQL's primary beside the mirror's", func(status Status) bool {
+		i := slices.IndexFunc(status.Replicas, func(r api.Replica) bool { return r.Service == "pg" && r.Status == "sync" })
+		if i >= 0 && status.Replicas[i].Node == l.primary.Name {
+			deployed(l.t, l.project.cli("promote", "pg", "--yes"))
+		}
+		return i >= 0 && status.Replicas[i].Node == l.replica.Name && isMirrorInSync(status)
+	})
+	l.primary.PowerOff()
+	cut := time.Now()
+	seen := map[string]time.Duration{}
+	Await(l.t, "both failovers", mirrorTimeout, func() error {
+		status, err := l.status()
+		for _, r := range status.Instances {
+			if step := r.Service + " " + r.Phase; r.Node == l.replica.Name && seen[step] == 0 {
+				seen[step] = time.Since(cut).Round(100 * time.Millisecond)
+			}
+		}
+		if seen["web active"] == 0 || seen["pg active"] == 0 {
+			return errors.Join(err, errors.New(phases(status)))
+		}
+		return nil
+	})
+	l.t.Logf("after a power cut with %d MB: %v", megabytes, seen)
+}
