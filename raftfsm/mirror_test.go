@@ -183,6 +183,9 @@ func (s *sim) keepMirror(n *simNode) {
 func (s *sim) leadMirror(n *simNode) {
 	d, st := &n.drbd, s.log[n.seen]
 	all := st.Replication.At(simMirror)
+	if reconcile.MountsUnclaimed(st, simMirror, n.id) {
+		s.mounts(n)
+	}
 	if !d.Primary {
 		return
 	}

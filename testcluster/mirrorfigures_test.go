@@ -65,7 +65,7 @@ func (l *mirrorLab) compareCommits() {
 	l.sh(l.replica, fmt.Sprintf(drbdByHand, l.replica.Address(), l.primary.Address()))
 	l.sh(l.primary, mountByHand)
 	for _, trip := range []time.Duration{20 * time.Millisecond, 0} {
-		l.c.Shape(l.primary, l.replica, Path{RTT: trip})
+		l.c.Shape(l.primary, l.replica, Path{RoundTrip: trip})
 		pair := fmt.Sprintf(timedCommits+"\n"+timedCommits+"\n", labMirrorDir+"/mount", "/mnt")
 		l.t.Logf("commits a second at %v, mirrored and by hand in turn: %v", trip, strings.Fields(l.sh(l.primary, strings.Repeat(pair, 3))))
 	}

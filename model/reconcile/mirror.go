@@ -159,6 +159,16 @@ func MirrorMarks(s *state.State, component, self string, own MirrorCopy, stream 
 	return ReplicaMarks(s, component, self, streams, soleVoter)
 }
 
+// MountsUnclaimed reports whether the primary's node mounts the disk by itself, because no instance there will. Its states
+// must stay readable, and a replica that it is to move to must catch up.
+func MountsUnclaimed(s *state.State, component, self string) bool {
+	server, _ := ReplicatedServer(s, component)
+	isHandedOver := func(r state.Instance) bool { return r.IsMirror() }
+	system, _, _ := state.SplitCustodyKey(component)
+	hasEnded := server.Obsolete && !server.Phase.Alive()
+	return (server.Node != self || hasEnded) && !s.HasInstanceIn(system, state.Saving, isHandedOver)
+}
+
 // IsMirrorSpent reports whether a mirror is not deployed, and all states have left it.
 func IsMirrorSpent(s *state.State, component string) bool {
 	system, service, _ := state.SplitCustodyKey(component)

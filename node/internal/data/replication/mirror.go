@@ -139,7 +139,7 @@ func (x *mirror) pass(ctx context.Context) error {
 	case step == reconcile.MirrorUnlink:
 		return x.unlink(ctx)
 	case step == reconcile.MirrorLead:
-		return x.keepUndeployed(ctx, s, own)
+		return x.keepUnclaimed(ctx, s, own)
 	case x.cfg.Offline():
 		return nil
 	default:

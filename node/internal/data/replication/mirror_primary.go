@@ -138,11 +138,9 @@ func (x *mirror) demote(ctx context.Context) error {
 	return x.disk.Demote(ctx)
 }
 
-// keepUndeployed mounts a disk that no instance does, for the sake of its states, and deletes it when the last one has left.
-func (x *mirror) keepUndeployed(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
-	server, _ := reconcile.ReplicatedServer(s, x.component)
-	isHandedOver := s.HasInstanceIn(x.system, state.Saving, func(r state.Instance) bool { return r.IsMirror() })
-	if server.Node == x.cfg.Node || isHandedOver || x.cfg.Offline() {
+// keepUnclaimed mounts a disk that no instance does, and deletes it when the last state has left.
+func (x *mirror) keepUnclaimed(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+	if !reconcile.MountsUnclaimed(s, x.component, x.cfg.Node) || x.cfg.Offline() {
 		return nil
 	}
 	if !reconcile.IsMirrorSpent(s, x.component) {
