@@ -31,6 +31,7 @@ const (
 	self         = "/proc/self/exe"
 	maxMessage   = 16 << 10
 	hungAfter    = 5 * time.Second
+	secondChance = 2 * time.Second
 	startTimeout = time.Minute
 	readyWord    = "ready"
 )
@@ -47,7 +48,13 @@ var program = sync.OnceValue(func() string { return fileID(self) })
 // Ensure gives the process an order. First it starts this program with args, if the process is missing, hangs, or runs another
 // program. Calls for one Socket must not overlap.
 func (s Socket) Ensure(ctx context.Context, order any, args ...string) error {
-	if now, err := s.ask(ctx, order); err == nil && now.Program == program() {
+	now, err := s.ask(ctx, order)
+	if os.IsTimeout(err) { // it may be the caller that has stalled
+		brief, cancel := context.WithTimeout(ctx, secondChance)
+		defer cancel()
+		now, err = s.ask(brief, order)
+	}
+	if err == nil && now.Program == program() {
 		return nil
 	}
 	if err := ctx.Err(); err != nil {
@@ -56,7 +63,7 @@ func (s Socket) Ensure(ctx context.Context, order any, args ...string) error {
 	if err := start(ctx, args); err != nil {
 		return fmt.Errorf("start %s: %w", args[0], err)
 	}
-	_, err := s.ask(ctx, order)
+	_, err = s.ask(ctx, order)
 	return err
 }
 
