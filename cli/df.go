@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -62,6 +63,33 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 	if hasServices {
 		text += "\n" + services.render(c.wrapWidth())
 	}
-	_, err := fmt.Fprint(c.out, text)
+	_, err := fmt.Fprint(c.out, text+c.mirrorDisks(disks))
 	return err
+}
+
+// mirrorDisks returns the table of what is inside the mirrors; "" if there are none.
+func (c *console) mirrorDisks(disks []api.NodeDisk) string {
+	if !slices.ContainsFunc(disks, func(d api.NodeDisk) bool { return len(d.Mirrors) > 0 }) {
+		return ""
+	}
+	var mirrors table
+	mirrors.head(c.paint(), "NODE", "MIRROR OF", "ROLE", "SIZE", "USED", "BY")
+	for _, d := range disks {
+		for _, m := range d.Mirrors {
+			role := "copy"
+			if m.Primary {
+				role = "primary"
+			}
+			used := "-"
+			if m.Used > 0 {
+				used = byteSize(m.Used)
+			}
+			var by []string
+			for _, s := range m.Services[:min(len(m.Services), shownServices)] {
+				by = append(by, s.Service+" "+byteSize(s.Bytes))
+			}
+			mirrors.row(plain(d.Node), plain(m.System), plain(role), plain(byteSize(m.Size)), plain(used), plain(strings.Join(by, ", ")))
+		}
+	}
+	return "\n" + mirrors.render(c.wrapWidth())
 }

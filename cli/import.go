@@ -166,7 +166,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 func chooseSnapshots(all map[string][]disnix.Snapshot, status api.Status, args []string) (map[string]disnix.Snapshot, map[string]disnix.Archive, error) {
 	typeOf := map[string]string{}
 	for _, in := range status.Instances {
-		if in.Managed && !in.Obsolete {
+		if in.Managed && !in.Obsolete && in.Container != state.MirrorContainer {
 			typeOf[in.Service] = in.Container
 		}
 	}

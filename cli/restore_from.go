@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -152,7 +153,7 @@ func serversFirst(ctx context.Context, client *api.Client, wanted []api.RestoreR
 	status, err := client.Status(ctx, wanted[0].System, true)
 	carriers = map[string]string{}
 	for _, in := range status.Instances {
-		if !in.Obsolete {
+		if !in.Obsolete && in.Carrier != state.MirrorService {
 			carriers[in.Service] = in.Carrier
 		}
 	}

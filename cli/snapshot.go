@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/wording"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -161,7 +162,7 @@ func managedServices(ctx context.Context, client *api.Client, system string) ([]
 	}
 	var services []string
 	for _, in := range status.Instances {
-		if in.Managed && !in.Obsolete {
+		if in.Managed && !in.Obsolete && in.Container != state.MirrorContainer {
 			services = append(services, in.Service)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -132,6 +133,22 @@ func leadingRestores(paired []api.RestoreRequest) (leading []api.RestoreRequest)
 	return leading
 }
 
+// takenOverFor returns the service of a stranded instance; for a mirror without a second copy, the states on it.
+func takenOverFor(ctx context.Context, client *api.Client, status api.Status, in api.Instance) (services []string) {
+	if in.Container != state.MirrorContainer {
+		return []string{in.Service}
+	}
+	if _, err := client.PlanRestore(ctx, api.RestoreRequest{System: in.System, Service: in.Service, TakeOver: true}); api.CodeOf(err) != api.CodeNotFound {
+		return []string{in.Service}
+	}
+	for _, store := range status.Instances {
+		if store.Stranded && store.Carrier == in.Service {
+			services = append(services, store.Service)
+		}
+	}
+	return services
+}
+
 // strandedRestores returns a take-over for each store of a system whose node is down. It fails if one would.
 func strandedRestores(ctx context.Context, client *api.Client, system string, force bool) (each []api.RestoreRequest, _ error) {
 	status, err := client.Status(ctx, system, true)
@@ -141,7 +158,7 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 	var stranded []string
 	for _, in := range status.Instances {
 		if in.Stranded && in.Carrier == "" {
-			stranded = append(stranded, in.Service)
+			stranded = append(stranded, takenOverFor(ctx, client, status, in)...)
 		}
 	}
 	if len(stranded) == 0 {

@@ -39,7 +39,7 @@ func (s *Store) CaptureState(ctx context.Context, dir string, opts StateOptions)
 		return nil, fmt.Errorf("snapshot %q: %w", dir, err)
 	}
 	if !opts.NoCache {
-		cache := s.openCache("state", opts.Name, put.key)
+		cache := s.openCacheIn(opts.CacheDir, "state", opts.Name, put.key)
 		defer cache.Close()
 		put.scan.Known = cache.Root()
 	}

@@ -20,7 +20,7 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 		return 0, err
 	}
 	defer d.Close()
-	cache := s.openCache("state", opts.Name, d.key)
+	cache := s.openCacheIn(opts.CacheDir, "state", opts.Name, d.key)
 	defer cache.Close()
 	var growth atomic.Int64
 	var seen sync.Map // ids
@@ -35,7 +35,7 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 		return id, nil
 	}
 	_, err = directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Log: s.log,
-		Known: cache.Root(), Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }})
+		Known: cache.Root(), AnyDevice: opts.CacheDir != "", Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }})
 	if errors.Is(err, errMeasured) {
 		err = nil
 	}

@@ -1,6 +1,7 @@
 package snapshotstore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,6 +23,11 @@ type StateOptions struct {
 	Known []ID
 	// Name of the scan cache; default the absolute path of the directory.
 	Name string
+	// CacheDir has the scan cache in place of the store. It must be on the file system of the files, and so stays valid when
+	// that is mounted from another device or on another machine.
+	CacheDir string
+	// RoomToClone is that of directory.ScanOptions.
+	RoomToClone uint64
 	// NoCache reads every file and leaves the scan cache as it is.
 	NoCache bool
 	// Quiet means that no running program can write to the directory. It saves a syncfs.
@@ -114,7 +120,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 	p := &statePut{s: s, opts: opts, key: key}
 	p.objects = s.snapshotWriter(key, by, &p.stored)
 	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
-		Visit: opts.Visit, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
+		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if elsewhere != nil {
 		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
 		p.scan.HasChunk = func(id ID) bool { return elsewhere(id) || s.packs.touch(id) }
@@ -148,7 +154,7 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, els
 	}
 	scan := put.scan
 	if !opts.NoCache {
-		cache := s.openCache("state", opts.Name, put.key)
+		cache := s.openCacheIn(opts.CacheDir, "state", opts.Name, put.key)
 		defer cache.Close()
 		scan.Known, scan.Next = cache.Root(), cache.Replace(scan.Now.UnixNano())
 		defer scan.Next.Drop()
@@ -259,8 +265,13 @@ func (s *Store) hasContent(ctx context.Context, e *tree.Entry) bool {
 
 // openCache opens the scan cache with the given kind and name. A damaged cache is treated as empty.
 func (s *Store) openCache(kind, name string, key *tree.Key) *scancache.Cache {
+	return s.openCacheIn("", kind, name, key)
+}
+
+// openCacheIn is openCache in a directory; "" is the store's.
+func (s *Store) openCacheIn(dir, kind, name string, key *tree.Key) *scancache.Cache {
 	id := key.Name([]byte(kind + "\x00" + name))
-	path := filepath.Join(s.dir, "scans", fmt.Sprintf("%s-%x", kind, id[:16]))
+	path := filepath.Join(cmp.Or(dir, filepath.Join(s.dir, "scans")), fmt.Sprintf("%s-%x", kind, id[:16]))
 	c, err := scancache.Open(s.disk, path, key)
 	if err != nil {
 		s.log.Warn("scan cache not used", "path", path, "error", err)

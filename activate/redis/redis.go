@@ -416,8 +416,8 @@ func (m *Module) end(ctx context.Context, in activate.Instance, addr string) err
 	if err := m.run.Stop(ctx, in); err != nil {
 		return err
 	}
-	if left, _ := statedir.Place(of.StateDir).LeftByProcess(); left {
-		return nil // no server has run there
+	if left, _ := statedir.Place(of.StateDir).LeftByProcess(); left || statedir.Place(of.StateDir).IsAway() {
+		return nil // no server has run there, or its files have left
 	}
 	if settled {
 		return dropLogs(in.StateDir)

@@ -57,6 +57,9 @@ func (c *composer) checkCarriers() {
 		if s.IsMirror() && c.in.State.Version < state.MirrorVersion {
 			c.fail(s.Range, "not all nodes support mirror yet", upgradeHint)
 		}
+		if s.IsMirror() {
+			c.warnOfStrictMove(s)
+		}
 		if !s.Carried {
 			continue
 		}

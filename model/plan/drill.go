@@ -20,7 +20,7 @@ const (
 
 // DrillSubject returns the instance of a service whose state a drill restores.
 func DrillSubject(s *state.State, system, service string) (state.InstanceSpec, bool) {
-	all := slices.DeleteFunc(slices.Clone(s.ServiceInstances(system, service)), func(r state.Instance) bool { return !r.Managed || r.IsSaver() })
+	all := slices.DeleteFunc(slices.Clone(s.ServiceInstances(system, service)), func(r state.Instance) bool { return !r.HasSnapshots() || r.IsSaver() })
 	if len(all) == 0 {
 		return state.InstanceSpec{}, false
 	}
@@ -36,7 +36,7 @@ func DrillMembers(s *state.State, subject state.InstanceSpec) (members []state.I
 	visit = func(r state.InstanceSpec) {
 		seen[r.Service] = true
 		for _, on := range r.DependsOn {
-			if d, ok := s.Dependency(on); ok && !seen[d.Service] {
+			if d, ok := s.Dependency(on); ok && !seen[d.Service] && !d.IsMirror() {
 				visit(d.InstanceSpec)
 			}
 		}

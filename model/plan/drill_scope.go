@@ -34,7 +34,7 @@ func ScopeOfDrill(then *state.State, subject state.InstanceSpec, services []stri
 	idle := map[string]string{}
 	for _, service := range services {
 		r, deployed := drilledInstance(then, subject.System, service)
-		if !deployed || service == subject.Service {
+		if !deployed || service == subject.Service || r.IsMirror() {
 			continue
 		}
 		if isIdle(r) {
@@ -195,7 +195,7 @@ func (d DrillScope) Prerequisites(service string) (all []string) {
 	var visit func(r state.Instance)
 	visit = func(r state.Instance) {
 		for _, on := range r.DependsOn {
-			if next, ok := d.then.Dependency(on); ok && !slices.Contains(all, next.Service) {
+			if next, ok := d.then.Dependency(on); ok && !next.IsMirror() && !slices.Contains(all, next.Service) {
 				all = append(all, next.Service)
 				visit(next)
 			}

@@ -46,8 +46,8 @@ func (c *composer) cannotMirror(s *config.Service, id string) string {
 		return cmp.Or(n.Attributes[AttrNoMirror], "it has no DRBD: a mirror needs the packages "+strings.Join(mirrorPackages, " and ")+", and an agent that runs as root")
 	}
 	size := budget.MirrorSize(c.mirroredBytes())
-	if disk, known := diskOf(n); known && disk.Free < size && !c.in.isThere(s, id) {
-		return fmt.Sprintf("its disk has %d MB free, and the mirror needs %d MB", disk.Free>>20, size>>20)
+	if disk, known := diskOf(n); known && disk.Left() < size && !c.in.isThere(s, id) && newestOf(c.in.State, c.in.component(s)).Node != id {
+		return lacksMirrorRoom(disk, size)
 	}
 	if s.State == nil { // exclusions asks, without the pins
 		return ""

@@ -168,7 +168,7 @@ func (p *Plan) tellMoves(wanted specs) []string {
 	moves, to := 0, map[string]int{}
 	stateful := map[string]bool{}
 	for _, r := range wanted {
-		if r.Managed {
+		if r.HasSnapshots() && !r.OnMirror() {
 			stateful[r.Service] = true
 		}
 	}

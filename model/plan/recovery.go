@@ -78,6 +78,7 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 		_, service, container := state.SplitCustodyKey(key)
 		c.compose.Returns = append(c.compose.Returns, state.Return{Service: service, Container: container, Timeline: held.Timeline})
 	}
+	c.waiveMirror()
 	c.waive()
 	c.scaleDown()
 	c.compose.Model = transplanted(c.model, c.fit)
@@ -177,7 +178,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 func (c *recoverer) describeData(r state.RecoveredState) {
 	_, name, typ := state.SplitCustodyKey(r.Component)
 	s := c.services[name]
-	if s == nil || s.Type != typ || !isManaged(c.model.Service(name)) {
+	if s == nil || s.Type != typ || state.IsMirror(r.Component) || !isManaged(c.model.Service(name)) {
 		return
 	}
 	if r.Carrier != "" {
@@ -248,26 +249,31 @@ func (c *recoverer) unplaced(waived []state.Waiver) []string {
 // maxWaiverTrials bounds the placements that are tried to find out which waivers are needed.
 const maxWaiverTrials = 200
 
-// waive gives up the rules that leave a service without any node. It keeps as many as it can, and limits of resources first.
+// waive gives up the rules that leave a service without any node.
 func (c *recoverer) waive() {
+	for _, w := range c.neededWaivers() {
+		c.fit.Waived = append(c.fit.Waived, w)
+		c.services[w.Service].note("its %s cannot be met here, and is ignored", w.Rule)
+	}
+}
+
+// neededWaivers keeps as many rules as it can, and limits of resources first.
+func (c *recoverer) neededWaivers() []state.Waiver {
 	unplaced := c.unplaced(nil)
 	if len(unplaced) == 0 {
-		return
+		return nil
 	}
 	waived := c.rulesAbout(unplaced)
 	least := len(c.unplaced(waived))
 	if least >= len(unplaced) {
-		return
+		return nil
 	}
 	for _, w := range waived[:min(len(waived), maxWaiverTrials)] {
 		if fewer := slices.DeleteFunc(slices.Clone(waived), func(x state.Waiver) bool { return x == w }); len(c.unplaced(fewer)) <= least {
 			waived = fewer
 		}
 	}
-	c.fit.Waived = waived
-	for _, w := range waived {
-		c.services[w.Service].note("its %s cannot be met here, and is ignored", w.Rule)
-	}
+	return waived
 }
 
 // rulesAbout returns a waiver for each rule that concerns one of the services.

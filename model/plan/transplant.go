@@ -72,6 +72,8 @@ func waive(m *config.Model, w state.Waiver) {
 		s.Constraints, s.Distinct = nil, nil
 	case state.RuleAntiAffinity:
 		s.Apart = nil
+	case state.RuleMirror:
+		*m = *m.WithoutMirror()
 	case state.RuleResources:
 		s.Needs = nil
 	}

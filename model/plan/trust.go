@@ -58,7 +58,10 @@ func (t *Trust) Allows(node, component string, what Holding) bool {
 		return t.admitted(component)[node] || t.lacksHolders(component)
 	case HoldKey: // a node that had the data must still be able to save them
 		isDue := func(snap state.Snapshot) bool { return !snap.Kind().IsStray() && t.MayHold(node, snap) }
-		return t.s.Keys.At(component).ReadBy(node) || Hosts(t.s, node, component) || slices.ContainsFunc(t.s.ComponentSnapshots(component), isDue)
+		_, owesCopy := t.s.AwaitedLoss(component, node)
+		carrier := t.s.Custody.At(component).Carrier
+		hasMirror := state.IsMirror(carrier) && (owesCopy || Hosts(t.s, node, carrier))
+		return t.s.Keys.At(component).ReadBy(node) || Hosts(t.s, node, component) || hasMirror || slices.ContainsFunc(t.s.ComponentSnapshots(component), isDue)
 	}
 	return false
 }

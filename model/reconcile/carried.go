@@ -31,7 +31,7 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 		return len(s.ServiceInstances(r.System, service)) > 0
 	}
 	switch {
-	case s.IsLost(r.CustodyKey()) && r.Carrier == "":
+	case s.IsLost(r.CustodyKey()) && (r.Carrier == "" || r.OnMirror() && s.CarrierIsWith(r)):
 		return "an old copy of data that were lost with " + s.NodeName(held.LostWith), false
 	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
 		return "", false
@@ -41,6 +41,18 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)
 	case held.Node == "": // the move may yet fail
 		return "", false
+	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // the new copy may not serve yet
+		return "", false
+	case r.OnMirror():
+		return "the service's data have left the mirror", false
+	case state.IsMirror(held.Carrier):
+		return "the service's data are on the mirror now", false
 	}
 	return fmt.Sprintf("its state is in another server now, on %s", s.NodeName(held.Node)), false
+}
+
+func isDeploying(s *state.State, system string) bool {
+	sys := s.Systems.At(system)
+	in, _ := s.Intent(system, sys.Intent)
+	return sys.Settled != sys.Intent && in.Outcome == state.Running
 }

@@ -169,10 +169,10 @@ func MountsUnclaimed(s *state.State, component, self string) bool {
 	return (server.Node != self || hasEnded) && !s.HasInstanceIn(system, state.Saving, isHandedOver)
 }
 
-// IsMirrorSpent reports whether a mirror is not deployed, and all states have left it.
+// IsMirrorSpent reports whether a mirror is not deployed, and all states have left it by a deployment that is over.
 func IsMirrorSpent(s *state.State, component string) bool {
 	system, service, _ := state.SplitCustodyKey(component)
-	return len(s.ServiceInstances(system, service))+len(s.Carried(component)) == 0
+	return len(s.ServiceInstances(system, service))+len(s.Carried(component)) == 0 && !isDeploying(s, system)
 }
 
 // OutlivesAgent reports whether a service needs no keeper to end it with its lease: once replaced, it can acknowledge no write.

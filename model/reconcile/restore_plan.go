@@ -166,7 +166,8 @@ func (p RestorePlan) Compose(parse config.Parser, s *state.State, in state.Inten
 		if r.Halted != "" && p.Instance.Halted == "" { // new data give the users new keys, which would start them
 			c.Halt[r.Service] = true
 		}
-		if (r.Service == p.Instance.Service || r.Carrier == p.Instance.CustodyKey()) && r.Node != p.Node {
+		goesAlong := r.Carrier == p.Instance.CustodyKey() || r.Mirrored && p.Instance.Mirrored
+		if (r.Service == p.Instance.Service || goesAlong) && r.Node != p.Node {
 			r.Node, r.Spec.Ports = p.Node, nil // its numbers there are others
 		}
 		c.Prefer = append(c.Prefer, r.InstanceSpec)

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	refusal := &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("%s is not deployed in system %s", service, system), Hint: "See isonomia status."}
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
+		case r.IsMirror():
+			return r, NoSnapshotsOfMirror(s, system)
 		case !r.Managed:
 			return r, &Refusal{Message: service + " has no managed state", Hint: "Only the data of a service with a state block get snapshots. Add one to its model."}
 		case r.Obsolete:
@@ -41,9 +44,27 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	return state.Instance{}, refusal
 }
 
+// NoSnapshotsOfMirror refuses a request that names a system's mirror for a snapshot.
+func NoSnapshotsOfMirror(s *state.State, system string) error {
+	return &Refusal{Cause: RefusedNotFound, Message: state.MirrorService + " is only a disk, and has no snapshots of its own",
+		Hint: "Name the data on it: " + cmp.Or(mirroredServices(s, system), "see isonomia status") + "."}
+}
+
+func mirroredServices(s *state.State, system string) string {
+	var names []string
+	for _, component := range s.Carried(state.MirrorKey(system)) {
+		_, service, _ := state.SplitCustodyKey(component)
+		names = append(names, service)
+	}
+	return strings.Join(names, ", ")
+}
+
 // KeptSnapshot returns a generation of a component; 0 is the newest.
 func KeptSnapshot(s *state.State, component string, generation uint64) (state.Snapshot, error) {
 	system, service, container := state.SplitCustodyKey(component)
+	if state.IsMirror(component) {
+		return state.Snapshot{}, NoSnapshotsOfMirror(s, system)
+	}
 	snap, ok := s.NewestSnapshot(component, nil)
 	if generation != 0 {
 		snap, ok = s.Snapshots.Get(state.SnapshotKey(system, service, container, generation))
@@ -84,7 +105,7 @@ func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state
 
 // sourceOfTakeOver returns the named snapshot, or else the best one. Without one, its error says what there is.
 func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
-	if generation != 0 {
+	if generation != 0 || r.IsMirror() {
 		return KeptSnapshot(s, r.CustodyKey(), generation)
 	}
 	copies := s.Copies(r.CustodyKey())

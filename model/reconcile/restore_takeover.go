@@ -59,7 +59,7 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 // planForCarrier turns the take-over of a carried database into that of its server.
 func planForCarrier(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
 	_, server, _ := state.SplitCustodyKey(carrier)
-	if req.Generation != 0 || !req.TakeOver {
+	if req.Generation != 0 || !req.TakeOver && !state.IsMirror(carrier) {
 		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("%s is in %s on %s, which is down", req.Service, server, holder.Name),
 			Hint: fmt.Sprintf("The server must run first. See isonomia restore %s --take-over --dry-run --system %s.", server, req.System)}
 	}
@@ -87,6 +87,10 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 		other := s.NodeName(BestCopies(s, p.Instance.CustodyKey(), nil)[0])
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
 			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits: isonomia promote %s --to %s --system %s.", req.Service, other, req.System)}
+	case node.Down && p.Instance.IsMirror():
+		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the other copy of the mirror", p.Holder.Name, node.Name),
+			Hint: fmt.Sprintf("Start one of them. To go on without the newest writes, name a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %s.",
+				mirroredServices(s, req.System), req.System)}
 	case node.Down: // a snapshot would give up commits that two machines may still have
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
 			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits, name a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}

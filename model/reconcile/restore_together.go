@@ -15,7 +15,7 @@ import (
 func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) []RestoreRequest {
 	isDeployed := func(req RestoreRequest) bool { // a sleeping service gets its data without waking
 		r, err := StateInstance(s, req.System, req.Service)
-		return err == nil && r.Carrier == "" && (r.Phase != state.Sleeping || needsDeployment(s, r))
+		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || needsDeployment(s, r))
 	}
 	all := []RestoreRequest{first}
 	if s.Version < state.ApplicationVersion || first.TakeOver || !isDeployed(first) {

@@ -147,6 +147,7 @@ type Agent struct {
 	changed   chan struct{} // capacity 1: own changed
 
 	comparisons comparisons
+	localCopy   localCopy
 
 	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
 
@@ -196,7 +197,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.sweepServers()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
-		a.takeScheduled, a.saveOldCopies, a.verifyDue, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.takeScheduled, a.saveOldCopies, a.tendMirrors, a.verifyDue, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()

@@ -172,7 +172,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		prepared = r.Key
 	}
 	switch {
-	case own && at != a.cfg.Node:
+	case own && (at != a.cfg.Node || changesDisk(s, r)):
 		return nil
 	case r.CopiesLive() && at == a.cfg.Node:
 		return a.takeAhead(ctx, of, prepared)

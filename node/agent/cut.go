@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -113,6 +114,7 @@ func (c *nodeCut) run(ctx context.Context) {
 	if c.hasLostItsCause() {
 		return
 	}
+	c.flushMirror()
 	c.whileStopped(ctx, c.by(byStop), c.pause)
 	at := time.Now().UTC()
 	for _, x := range c.stores {
@@ -273,6 +275,15 @@ func (c *nodeCut) hold(ctx context.Context, x *cutStore) error {
 	return err
 }
 
+// flushMirror writes what has gathered during the warm copies. A clone would wait for it in the pause.
+func (c *nodeCut) flushMirror() {
+	i := c.agent.instances
+	onMirror := func(x *cutStore) bool { return x.instance.OnMirror() && !i.isOutOfReach(x.instance.InstanceSpec) }
+	if slices.ContainsFunc(c.by(byFreeze, byStop), onMirror) {
+		_ = statedir.SyncFileSystem(i.dir.mirrored(c.request.System, "")) // the capture meets that error too
+	}
+}
+
 // whileStopped runs f once, while the programs of some stores are stopped.
 func (c *nodeCut) whileStopped(ctx context.Context, stores []*cutStore, f func(context.Context)) {
 	if len(stores) == 0 {
@@ -296,6 +307,10 @@ func (c *nodeCut) whileStopped(ctx context.Context, stores []*cutStore, f func(c
 }
 
 func (c *nodeCut) dumpStopped(ctx context.Context, x *cutStore) (func(context.Context) (data.Dumped, error), error) {
+	if r := x.instance; r.OnMirror() { // its large files are cloned, and read once it runs again
+		defer c.agent.instances.oneOffs.exclude(r.System, r.Service)()
+		return c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), r)
+	}
 	dumped, err := c.agent.instances.dump(ctx, c.agent.cfg.Replica.State(), x.instance, data.Ended)
 	return func(context.Context) (data.Dumped, error) { return dumped, nil }, err
 }

@@ -276,6 +276,11 @@ func (c *scratchSite) prepare(ctx context.Context, m drill.Member) error {
 	}
 	i := c.agent.instances
 	r, _ := c.instance(m)
+	if r.OnMirror() { // a plain directory has its path
+		if err := os.MkdirAll(i.dir.mirrored(r.System, ""), 0o755); err != nil {
+			return err
+		}
+	}
 	return c.agent.runHooks(ctx, []hook{{"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"check", i.check}}, c.state, r)
 }
 
@@ -298,6 +303,7 @@ func (c *scratchSite) restore(ctx context.Context, m drill.Member) error {
 	}
 	t.Omit = func(what string) { c.report.Omitted = append(c.report.Omitted, what) }
 	t.At = m.Target
+	t.Mirror = nil
 	// The size of a chain says nothing about its rows.
 	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || !m.IsTested() || types.Of(r.Spec.Type).Archives {
 		return err

@@ -46,6 +46,9 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := g.instances.markMirrored(s, req.System); err != nil {
+		return nil, nil, err
+	}
 	answers := g.prober(ctx)
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(activate.Stateful)
@@ -70,7 +73,11 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			if why == "" {
 				continue
 			}
-			if reason := reconcile.WhyKept(s, r, answers); reason != "" {
+			reason := reconcile.WhyKept(s, r, answers)
+			if g.instances.isOutOfReach(r) {
+				reason = errOutOfReach.Error()
+			}
+			if reason != "" {
 				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
 				continue
 			}
@@ -87,7 +94,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			if damaged != "" && !last && !req.Strays {
 				c.Error = "no snapshot has its damaged data: isonomia gc --strays deletes them"
 			} else if !req.DryRun {
-				if err := g.deleteState(ctx, data.Target{Spec: r, Instance: in, Module: mod, Stage: g.instances.stage(r)}, damaged != "" && req.Strays); err != nil {
+				if err := g.deleteState(ctx, g.instances.targetIn(mod, r, in), damaged != "" && req.Strays); err != nil {
 					c.Error = err.Error()
 				}
 				c.Deleted = c.Error == ""
@@ -184,6 +191,9 @@ func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activ
 // leftovers deletes the files that a restore replaced but could not delete, such as append-only files.
 func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 	dirs, _ := filepath.Glob(g.instances.dir.state(req.System, "*")) // names of systems have no pattern in them
+	for _, name := range g.instances.mirroredNames(req.System) {
+		dirs = append(dirs, g.instances.dir.mirrored(req.System, name))
+	}
 	for _, dir := range dirs {
 		service := filepath.Base(dir)
 		if len(req.Services) > 0 && !slices.Contains(req.Services, service) {
@@ -207,9 +217,13 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) {
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
 	system, name, two := strings.Cut(below, "/")
+	name, onMirror := strings.CutPrefix(name, types.MirroredStates+"/")
 	service, _ := splitStateName(name)
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
 	r.Spec.Type, r.Carrier = in.Type, carrierOf(in)
+	if onMirror {
+		r.Carrier = state.MirrorKey(system)
+	}
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
@@ -218,6 +232,9 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bool) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
 	defer g.instances.replication.Exclude(t.Spec.CustodyKey())()
+	if t.Spec.OnMirror() { // the disk goes as soon as its last custody has ended
+		defer g.instances.replication.Keep(t.Spec.System)()
+	}
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
@@ -252,12 +269,18 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 		return err
 	}
 	g.cfg.emit("state-deleted", t.Spec, "%s", why)
+	if t.Spec.OnMirror() {
+		return statedir.Remove(string(t.Stage))
+	}
 	return nil
 }
 
 // hostOf returns the service that provides the server for a state, found by a setting that points into that service's directory. It returns
 // "" if the node provides the server.
 func (g *Garbage) hostOf(t data.Target) string {
+	if t.Spec.OnMirror() {
+		return ""
+	}
 	root := g.instances.dir.state(t.Spec.System, "")
 	for _, value := range t.Instance.Settings {
 		if below, err := filepath.Rel(root, value); err == nil && filepath.IsAbs(value) && filepath.IsLocal(below) && below != "." {

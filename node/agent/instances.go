@@ -337,12 +337,16 @@ func (i *instances) stage(r state.InstanceSpec) data.Stage {
 // target returns what it takes to work on a state. in is r as its module knows it.
 func (i *instances) target(r state.InstanceSpec, in activate.Instance) (data.Target, error) {
 	m, err := i.modules.stateful(r.Spec.Type)
+	return i.targetIn(m, r, in), cmp.Or(err, i.checkModule(in))
+}
+
+func (i *instances) targetIn(m activate.Stateful, r state.InstanceSpec, in activate.Instance) data.Target {
 	t := data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}
 	if r.OnMirror() {
 		t.Mirror = &data.Mirror{Dumps: data.Stage(i.dir.stage(r.System, r.Service)),
 			MakeRoom: func(ctx context.Context, bytes int64) error { return i.replication.MakeRoom(ctx, r.System, bytes) }}
 	}
-	return t, cmp.Or(err, i.checkModule(in))
+	return t
 }
 
 // dump puts the state of an instance into the store.

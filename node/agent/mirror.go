@@ -92,14 +92,6 @@ func (i *instances) prefetchMirrored(ctx context.Context, s *state.State, system
 	return err
 }
 
-// prepareMirror makes a new disk, or waits until this node has the data of one.
-func (a *Agent) prepareMirror(ctx context.Context, _ *state.State, r state.Instance) error {
-	if !r.IsMirror() {
-		return nil
-	}
-	return a.Replication.PrepareMirror(ctx, r.System, 0)
-}
-
 // awaitMirror stands in for the gates in a repair, as after a boot.
 func (i *instances) awaitMirror(ctx context.Context, _ *state.State, r state.Instance) error {
 	if !r.Mirrored || r.IsMirror() {

@@ -3,36 +3,74 @@ package agent
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"os"
+	"fmt"
 	"path/filepath"
+	"strings"
 
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
-// keepMirrorStrays saves the states in a directory of a mirror's former copy.
-func (a *Agent) keepMirrorStrays(ctx context.Context, system, states string, _ replication.Worth) error {
-	s := a.cfg.Replica.State()
-	for component := range s.Custody.Refs(system + "/") {
-		r := state.InstanceSpec{Node: a.cfg.Node, Managed: true}
-		r.System, r.Service, r.Container = state.SplitCustodyKey(component)
-		r.Spec.Type = r.Container
-		in := a.instances.of(s, r, 0)
-		in.StateDir = filepath.Join(states, r.Service)
-		if _, err := os.Stat(in.StateDir); errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		t, err := a.instances.target(r, in)
-		if err == nil {
-			err = t.Module.Stop(ctx, in)
-		}
-		if err == nil {
-			err = a.Garbage.saveStray(ctx, s, t, a.dumpReadable, "the copy of the mirror that was left on "+a.cfg.Name)
-		}
-		if err != nil {
-			return err
+// keepMirrorStrays saves the states in a directory of a mirror's former copy. One that fails keeps the copy, but not the others unsaved.
+func (a *Agent) keepMirrorStrays(ctx context.Context, system, states string, worth replication.Worth) error {
+	s, err := a.cfg.Replica.Read(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := a.instances.statesIn(s, system, states)
+	for _, r := range found {
+		if failed := a.keepMirrorStray(ctx, s, r, states, worth); failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", r.Service, failed))
 		}
 	}
-	return nil
+	return err
+}
+
+func (a *Agent) keepMirrorStray(ctx context.Context, s *state.State, r state.InstanceSpec, states string, worth replication.Worth) error {
+	stage := data.Stage(filepath.Join(states, mirroredStages, r.Service))
+	if stage.Receipt().Covers(s, r) {
+		return nil
+	}
+	in := a.instances.of(s, r, 0)
+	in.StateDir = filepath.Join(states, r.Service)
+	t, err := a.instances.target(r, in)
+	if err != nil {
+		return err
+	}
+	t.Stage = stage
+	d, err := a.dumpFormer(ctx, s, t)
+	if err != nil {
+		return err
+	}
+	if worth == replication.LostCommits {
+		d.Snapshot.Worth = state.WorthLostCommits
+	}
+	return a.Garbage.addStray(ctx, s, t, d, "the copy of the mirror that was left on "+a.cfg.Name+d.Damage)
+}
+
+// dumpFormer saves a state as its module does, or else as the files that are there.
+func (a *Agent) dumpFormer(ctx context.Context, s *state.State, t data.Target) (d data.Dumped, _ error) {
+	failure := t.Module.Stop(ctx, t.Instance) // it was in use when its node went
+	if failure == nil {
+		if d, failure = a.cfg.States.DumpUnhurried(ctx, s, t); !isDamage(failure) && !data.IsUnreadable(failure) {
+			return d, failure
+		}
+	}
+	d, err := a.cfg.States.DumpRaw(ctx, s, t, func(in activate.Instance) (activate.Payload, error) {
+		dir := in.StateDir
+		if files, _, _ := statedir.Place(dir).Find(); files != "" && !types.Runs(in.Type) {
+			dir = files
+		}
+		return activate.Payload{Dir: dir, Ownership: true}, nil
+	})
+	if len(d.Left) > 0 {
+		a.cfg.emit(api.EventLeftOut, t.Spec, "the copy of the mirror on %s is saved without %.500s", a.cfg.Name, strings.Join(d.Left, ", "))
+	}
+	d.Damage = fmt.Sprintf(", as it was found (%.200v)", failure)
+	return d, err
 }

@@ -32,7 +32,7 @@ const (
 // pause and is ignored, unless the disk is full.
 func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) error {
 	c, ok := s.Custody.Get(r.CustodyKey())
-	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node || !up || from.Down {
+	if from, up := s.Nodes.Get(c.Node); !ok || !r.HasSnapshots() || c.Node == a.cfg.Node && !changesDisk(s, r.InstanceSpec) || !up || from.Down {
 		return nil
 	}
 	if r.Replicates {
@@ -70,6 +70,13 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 }
 
 func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSpec, from string) (fresh uint64, err error) {
+	t, err := a.instances.target(r, a.instances.of(s, r, 0))
+	if err != nil {
+		return 0, err
+	}
+	if from == a.cfg.Node {
+		return a.warmHere(ctx, s, t)
+	}
 	taking, cancel := context.WithTimeout(ctx, warmPatience)
 	defer cancel()
 	c, err := rpc.Ask(taking, rpc.Warm, a.cfg.Peers, from, rpc.WarmRequest{r.System, r.Service, r.Container})
@@ -80,7 +87,10 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	if err := a.instances.roomOnServer(ctx, s, r, c.Size); err != nil {
 		return 0, err
 	}
-	return c.Fresh, a.cfg.States.Warm(ctx, s, snap, a.instances.stage(r))
+	if a.instances.isOutOfReach(r) { // its mirror has yet to come here
+		return c.Fresh, a.cfg.States.Reach(ctx, s, snap)
+	}
+	return c.Fresh, a.cfg.States.WarmFor(ctx, s, snap, t)
 }
 
 // WarmOf returns the system and the service of a request for HandleWarm.

@@ -162,7 +162,7 @@ func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, 
 func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
 	if !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
-		return g.settleLoss(ctx, s, t.Spec.CustodyKey(), d.Snapshot.ID)
+		return g.settleLossBy(ctx, s, t, d.Snapshot.ID)
 	}
 	d.Snapshot.Why = why
 	d.Snapshot.Stray = true
@@ -175,5 +175,13 @@ func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d
 		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)
 	}
 	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as snapshot %d", snap.Generation)
-	return g.settleLoss(ctx, s, t.Spec.CustodyKey(), snap.ID)
+	return g.settleLossBy(ctx, s, t, snap.ID)
+}
+
+// settleLossBy is settleLoss, unless the copy may be one from before the state moved onto a mirror that is still to be saved.
+func (g *Garbage) settleLossBy(ctx context.Context, s *state.State, t data.Target, snapshot string) error {
+	if !t.Spec.OnMirror() && t.Stage.Receipt().Continued && g.instances.replication.HidesWrites(s, t.Spec.System) {
+		return nil
+	}
+	return g.settleLoss(ctx, s, t.Spec.CustodyKey(), snapshot)
 }

@@ -28,7 +28,8 @@ func (a *Agent) saveOldCopies(ctx context.Context) {
 		for _, component := range withLosses(s) {
 			epoch := s.Custody.At(component).Epoch
 			isDone := s.IsLost(component) && saved[component] == epoch
-			if isDone || !reconcile.SavesAtOnce(s, component, a.cfg.Node) {
+			system, service, _ := state.SplitCustodyKey(component)
+			if isDone || !reconcile.SavesAtOnce(s, component, a.cfg.Node) || a.Replication.HidesWrites(s, system) {
 				continue
 			}
 			err := a.saveOldCopy(ctx, component)
@@ -36,7 +37,6 @@ func (a *Agent) saveOldCopies(ctx context.Context) {
 				saved[component] = epoch
 			} else if ctx.Err() == nil {
 				failed = true
-				system, service, _ := state.SplitCustodyKey(component)
 				a.cfg.emit("state-failed", state.InstanceSpec{System: system, Service: service}, "%v", a.oldCopyError(err))
 			}
 		}
@@ -68,15 +68,20 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	if err != nil || !reconcile.SavesAtOnce(s, component, a.cfg.Node) {
 		return err
 	}
+	system, _, _ := state.SplitCustodyKey(component)
+	if err := a.instances.markMirrored(s, system); err != nil {
+		return err
+	}
 	copies, err := g.marked(ctx)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(copies, func(t data.Target) bool { return t.Spec.CustodyKey() == component })
-	if i < 0 {
+	copies = slices.DeleteFunc(copies, func(t data.Target) bool { return t.Spec.CustodyKey() != component })
+	if len(copies) == 0 {
 		return g.settleLoss(ctx, s, component, "")
 	}
-	t := copies[i]
+	wasInUse := func(t data.Target) bool { return !t.Stage.Receipt().Continued } // of two, the other has moved onto the mirror or off it
+	t := copies[max(slices.IndexFunc(copies, wasInUse), 0)]
 	t.Instance.Managed = true                              // a mark lacks it
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it is not stopped
 		return err
@@ -117,8 +122,8 @@ func (g *Garbage) marked(ctx context.Context) (all []data.Target, err error) {
 			marks = append(marks, active...)
 		}
 		for _, in := range marks {
-			if r, ok := g.ownerOf(in); ok && !in.Carried {
-				all = append(all, data.Target{Spec: r, Instance: in, Module: module, Stage: g.instances.stage(r)})
+			if r, ok := g.ownerOf(in); ok && !in.Carried && !g.instances.isOutOfReach(r) {
+				all = append(all, g.instances.targetIn(module, r, in))
 			}
 		}
 	}
@@ -167,6 +172,14 @@ func (a *Agent) Salvage(ctx context.Context, r state.Instance, base, stray state
 	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
 		return api.Salvage{}, err
+	}
+	if base.ID == "" || base.Kind().IsStray() { // a mirror goes on without any snapshot
+		defer a.cfg.States.Hold()()
+		present, err := a.cfg.States.Dump(ctx, s, t, data.Running)
+		if err != nil {
+			return api.Salvage{}, err
+		}
+		base = present.Snapshot
 	}
 	files, err := a.cfg.States.Salvage(ctx, s, t, base, stray, paths)
 	return api.Salvage{Files: files}, err

@@ -24,6 +24,16 @@ type NodeDisk struct {
 	Other     int64         `json:"other"`     // the rest of the machine, and what the file system keeps for root
 	Services  []ServiceDisk `json:"services"`  // the largest first
 	Error     string        `json:"error,omitempty"`
+	Mirrors   []MirrorDisk  `json:"mirrors,omitempty"` // each is also among Services, as mirror-disk
+}
+
+// MirrorDisk is a node's copy of a system's mirror.
+type MirrorDisk struct {
+	System   string        `json:"system"`
+	Primary  bool          `json:"primary"`
+	Size     int64         `json:"size"`
+	Used     int64         `json:"used"`               // as its primary has last seen; 0 if that is not known
+	Services []ServiceDisk `json:"services,omitempty"` // the states on a primary, unless its writes are held
 }
 
 // ServiceDisk is the room that a service's data take on a node.

@@ -32,13 +32,13 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// listable leaves out what other copies stand for: a database in its server, and the earlier parts of a chain.
+// listable leaves out what other copies stand for: a database in its server, the disk of mirrored states, and the earlier parts of a chain.
 func listable(s *state.State, all state.Copies) state.Copies {
 	return all.Where(func(x state.Copy) bool {
 		if x.Kind == state.CopySnapshot {
 			return !plan.Superseded(s, *x.Snapshot)
 		}
-		return x.Kind != state.CopyLive || s.Custody.At(x.Component).Carrier == ""
+		return !state.IsMirror(x.Component) && (x.Kind != state.CopyLive || s.Custody.At(x.Component).Server() == "")
 	})
 }
 

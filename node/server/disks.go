@@ -30,6 +30,7 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 		nodes = []string{id}
 	}
 	disks, missing := rpc.OnEach(r.Context(), callDisk, n.present, nodes, struct{}{}, n.ownDisk).Split()
+	tellReplicas(disks)
 	all := []api.NodeDisk{}
 	for _, id := range nodes {
 		d := disks[id]
@@ -57,11 +58,28 @@ func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) 
 		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples"), Temporary: used("stage", "build", "run")}
 	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // the pattern is valid
 	for _, dir := range states {
-		if of := (api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)}); of.Bytes > 0 {
+		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // without what is mounted there
+		if of.Bytes > 0 {
 			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
 		}
 	}
 	slices.SortStableFunc(d.Services, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	d.Mirrors = n.cfg.Agent.MirrorDisks(ctx)
 	d.Other = max(d.Size-d.Free-d.Data-d.Store-d.Unpacked-d.Logs-d.Temporary, 0)
 	return d, ctx.Err()
+}
+
+// tellReplicas gives each copy of a mirror the use of its primary: only that has the file system mounted.
+func tellReplicas(disks map[string]api.NodeDisk) {
+	used := map[string]int64{}
+	for _, d := range disks {
+		for _, m := range d.Mirrors {
+			used[m.System] = max(used[m.System], m.Used)
+		}
+	}
+	for _, d := range disks {
+		for i, m := range d.Mirrors {
+			d.Mirrors[i].Used = used[m.System]
+		}
+	}
 }

@@ -164,7 +164,7 @@ func (n *Server) handleShun(ctx context.Context, id rpc.Text) (rpc.None, error) 
 func statesOf(s *state.State, id string) []api.RemovedState {
 	out := []api.RemovedState{}
 	for key, c := range s.Custody.All() {
-		if !s.DependsOn(key, id) {
+		if endsWithNode := state.IsMirror(key) && state.Heir(s, key).Node == ""; endsWithNode || !s.DependsOn(key, id) {
 			continue
 		}
 		if state.IsMirror(key) && state.Heir(s, key).Node == "" { // it ends, and the states on it speak for themselves

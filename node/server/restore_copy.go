@@ -52,7 +52,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		return out, err
 	case isVolume && req.FromCarrier != 0:
 		return n.asVolume(r, s, to, req)
-	case to.Carrier == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
+	case to.Server() == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
 		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
 			Message: req.Service + " has no archive of WAL: only a service of type postgresql and its databases have one"}
 	case req.FromCarrier != 0:
@@ -144,6 +144,6 @@ func (n *Server) listed(s *state.State, snap state.Snapshot) api.Snapshot {
 	out.InheritedBy = s.InheritedBy(snap)
 	out.CutLacks = plan.MissingFromCut(s, snap)
 	out.CutWith = slices.DeleteFunc(slices.Clone(snap.Cut.Stores), func(name string) bool { return name == snap.Service || slices.Contains(out.CutLacks, name) })
-	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Carrier)
+	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Server())
 	return out
 }

@@ -87,7 +87,11 @@ func refusalAsAPI[T any](v T, err error) (T, error) {
 }
 
 func stateInstance(s *state.State, system, service string) (state.Instance, error) {
-	return refusalAsAPI(reconcile.StateInstance(s, system, service))
+	r, err := reconcile.StateInstance(s, system, service)
+	if r.IsMirror() {
+		err = reconcile.NoSnapshotsOfMirror(s, system)
+	}
+	return refusalAsAPI(r, err)
 }
 
 func custodian(s *state.State, system, service string) (state.Instance, error) {

@@ -54,6 +54,7 @@ func (n *Server) handleTransfers(ctx context.Context, _ rpc.None) ([]api.Transfe
 func (n *Server) transfersTo(ctx context.Context, node string) ([]api.Transfer, error) {
 	all, err := n.cfg.Content.TransfersTo(ctx, node)
 	if node == n.id.ID {
+		all = append(all, n.cfg.Agent.LocalCopies()...)
 		for _, c := range n.cfg.Agent.Replication.Clones() {
 			all = append(all, api.Transfer{Kind: api.TransferSnapshot, Of: c.Component, Done: c.Done, Total: c.Total}) // a base backup
 		}

@@ -16,7 +16,8 @@ const (
 
 // clones are copies of files that share their blocks. They have no names, so the kernel frees them after any crash.
 type clones struct {
-	dir string
+	dir    string
+	enough uint64 // free bytes for any number of them
 
 	mu          sync.Mutex
 	files       []*os.File
@@ -31,7 +32,7 @@ func (c *clones) of(f *os.File, st *fileStat) *os.File {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.unsupported || len(c.files) == maxClones || !canRewrite(f, c.bytes+st.allocated) {
+	if c.unsupported || len(c.files) == maxClones || !canRewrite(f, min(c.bytes+st.allocated, c.enough)) {
 		return nil
 	}
 	clone, err := os.OpenFile(c.dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL, 0o600)

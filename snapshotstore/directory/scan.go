@@ -43,6 +43,10 @@ type ScanOptions struct {
 	// file is read.
 	Known *scancache.Dir
 	Next  *scancache.Writer
+	// AnyDevice says that Known is of this file system, whatever its device number was then.
+	AnyDevice bool
+	// RoomToClone, unless it is 0, is the free bytes with which a Capture clones files of any size: the disk grows.
+	RoomToClone uint64
 	// Has reports whether the store still has the content that Known records for a file.
 	Has func(*tree.Entry) bool
 	// Quiet means that no running program can write to the directory. Scan then skips the syncfs which ensures that
@@ -409,7 +413,11 @@ func (d *scanDir) lookFile(rel string, x *item) error {
 	if err := d.opts.Limits.Check(d.seen, rel); err != nil {
 		return err
 	}
-	if old := d.known.File(x.Name); old != nil && unchanged(old, &x.stat) && d.opts.Has(&old.Entry) {
+	old := d.known.File(x.Name)
+	if old != nil && d.opts.AnyDevice {
+		old.Dev = x.stat.dev
+	}
+	if old != nil && unchanged(old, &x.stat) && d.opts.Has(&old.Entry) {
 		x.Entry, x.known = old.Entry, old
 		d.unchanged++
 		d.noteLink(x)

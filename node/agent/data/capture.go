@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -68,6 +69,10 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 	component := t.Spec.CustodyKey()
 	known, _ := knownRoots(s, component)
 	opts := snapshotstore.StateOptions{Name: component, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < staysWarm}
+	if t.Mirror != nil {
+		opts.CacheDir = t.scanCache()
+		opts.RoomToClone = roomToClone
+	}
 	opts.Visit = from.beginSurvey(warm.survey)
 	files, err := d.cfg.Objects.CaptureState(ctx, from.Dir, opts)
 	if err != nil {
@@ -79,9 +84,11 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 	}
 	return func(ctx context.Context) (Dumped, error) {
 		defer files.Close()
-		info, err := files.Finish(ctx)
+		reading, done := t.sparing(ctx)
+		defer done()
+		info, err := files.Finish(reading)
 		if err != nil {
-			return Dumped{}, err
+			return Dumped{}, cmp.Or(context.Cause(reading), err)
 		}
 		out, err := d.describe(ctx, s, t, from.payload(), info, warm.key, "")
 		if err != nil {

@@ -134,7 +134,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, use
 	if err != nil {
 		return Dumped{}, err
 	}
-	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginSurvey(nil)}
+	opts := snapshotstore.StateOptions{Name: r.CustodyKey(), CacheDir: t.scanCache(), Known: known, Quiet: final, Key: key, Salvage: to.salvage, Visit: p.beginSurvey(nil)}
 	var info snapshotstore.StateInfo
 	var outline *snapshotstore.Outline
 	if to.remote == "" {

@@ -186,14 +186,21 @@ func (d *Store) Warm(ctx context.Context, s *state.State, snap state.Snapshot, s
 	if !d.holdsAny(s, snap) && snap.Remote == "" {
 		need *= 2 // in the store
 	}
+	if snap.Remote != "" { // there may be no room for more than one copy
+		need -= disk.Used(ctx, string(stage))
+	}
+	return d.warmWith(ctx, s, snap, stage, need)
+}
+
+// warmWith needs so many bytes at the stage.
+func (d *Store) warmWith(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage, need int64) error {
 	dir, err := stage.path("state")
 	if err != nil {
 		return err
 	}
-	if snap.Remote != "" { // there may be no room for more than one copy
-		need -= disk.Used(ctx, string(stage))
+	if disk.Same(string(stage), d.cfg.Objects.Dir()) {
+		d.makeRoom(ctx, need)
 	}
-	d.makeRoom(ctx, need)
 	if err := disk.RoomFor(string(stage), need); err != nil {
 		return err
 	}

@@ -2,9 +2,15 @@ package data
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"path/filepath"
+	"syscall"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
@@ -37,4 +43,59 @@ func (t Target) growFor(ctx context.Context, bytes, files int64) error {
 		return err
 	}
 	return t.Mirror.MakeRoom(ctx, bytes+files*fileOverhead+budget.NodeReserve(space.Size+bytes)-disk.Used(ctx, string(t.Stage)))
+}
+
+// WarmFor is Warm for a target that may lie on a mirror, and for a copy that this node may have made.
+func (d *Store) WarmFor(ctx context.Context, s *state.State, snap state.Snapshot, t Target) error {
+	if t.Mirror == nil && snap.Node != d.cfg.Node {
+		return d.Warm(ctx, s, snap, t.Stage)
+	}
+	if err := t.growFor(ctx, snap.Size, snap.Files); err != nil {
+		return err
+	}
+	return d.warmWith(ctx, s, snap, t.Stage, snap.Size-disk.Used(ctx, string(t.Stage)))
+}
+
+// HasWarmCopy reports whether files are laid out for a load.
+func (s Stage) HasWarmCopy() bool { return hasWarmCopy(filepath.Join(string(s), "state")) }
+
+// SweepStage is Stage.Sweep while other work may be under way.
+func (d *Store) SweepStage(stage Stage) error {
+	defer d.stages.Lock(string(stage))()
+	return stage.Sweep()
+}
+
+// scanCache returns snapshotstore.StateOptions.CacheDir. On the mirror it spares the next node the reading of all files.
+func (t Target) scanCache() string {
+	if t.Mirror == nil || !types.HasPlainFiles(t.Instance.Type) {
+		return ""
+	}
+	dir := filepath.Join(string(t.Stage), scansDir)
+	_ = os.MkdirAll(dir, 0o700) // without it every file is read
+	return dir
+}
+
+// Overwriting a cloned block takes a new one. A mirror grows for those, so it need not have room for them all beforehand.
+const (
+	roomToClone = 256 << 20
+	// leastRoom ends a snapshot whose clones the disk has not kept up with.
+	leastRoom = 64 << 20
+)
+
+// sparing returns a context that ends before clones fill a target's mirror.
+func (t Target) sparing(ctx context.Context) (_ context.Context, done func()) {
+	if t.Mirror == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for hadRoom := false; ctx.Err() == nil; wait.For(ctx, mostLook/5) {
+			space, err := disk.SpaceAt(t.Instance.StateDir)
+			if err == nil && hadRoom && space.Free < leastRoom {
+				cancel(fmt.Errorf("its mirror has no room for what is overwritten during the snapshot; see isonomia df: %w", syscall.ENOSPC))
+			}
+			hadRoom = space.Free >= leastRoom
+		}
+	}()
+	return ctx, func() { cancel(nil) }
 }

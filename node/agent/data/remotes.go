@@ -75,7 +75,7 @@ func (d *Store) place(ctx context.Context, s *state.State, t Target, p source, u
 	case remote != "":
 		places = space.Disk().Places(d.growth(ctx, s, component, space, p.Dir), hurried)
 	case users == Running && !space.Disk().Admits(d.growth(ctx, s, component, space, p.Dir)):
-		if err := d.roomForFiles(ctx, component, space, p.Dir); err != nil {
+		if err := d.roomForFiles(ctx, t, space, p.Dir); err != nil {
 			return Dumped{}, err
 		}
 	}

@@ -75,12 +75,13 @@ func (d *Store) mostRoom(space disk.Space) int64 {
 }
 
 // roomForFiles is admit for the snapshot of a directory that fits only if it compresses well.
-func (d *Store) roomForFiles(ctx context.Context, component string, space disk.Space, dir string) error {
+func (d *Store) roomForFiles(ctx context.Context, t Target, space disk.Space, dir string) error {
+	component := t.Spec.CustodyKey()
 	key, err := d.Key(ctx, component)
 	if err != nil {
 		return err
 	}
-	need, err := d.cfg.Objects.Measure(ctx, dir, snapshotstore.StateOptions{Name: component, Key: key}, d.mostRoom(space))
+	need, err := d.cfg.Objects.Measure(ctx, dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCache(), Key: key}, d.mostRoom(space))
 	if err != nil {
 		return err
 	}

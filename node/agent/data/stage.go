@@ -16,6 +16,9 @@ import (
 // restoringFile marks a stage whose state is being replaced.
 const restoringFile = "restoring.json"
 
+// scansDir has the scan cache of a state on a mirror.
+const scansDir = "scans"
+
 // Stage is a private directory that holds one state between its module and the store. It is created on first use.
 type Stage string
 
@@ -46,7 +49,7 @@ func (s Stage) Sweep() error {
 	}
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
-		if e.Name() != restoringFile && e.Name() != receiptFile {
+		if e.Name() != restoringFile && e.Name() != receiptFile && e.Name() != scansDir {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(string(s), e.Name())))
 		}
 	}

@@ -55,7 +55,7 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 func ManagedStates(s *state.State) (all []state.Instance) {
 	for system := range s.Systems.Refs("") {
 		for r := range s.SystemRefs(system) {
-			if r.Managed && !r.Obsolete {
+			if r.HasSnapshots() && !r.Obsolete {
 				all = append(all, *r)
 			}
 		}
@@ -155,7 +155,7 @@ func consequences(s *state.State) (warnings []string) {
 	for _, r := range s.Instances.Refs("") {
 		p, name := s.Policy(r.System, r.Service), r.System+"/"+r.Service
 		switch {
-		case r.Obsolete || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
+		case r.Obsolete || r.IsMirror() || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
 		case !r.Managed && keepsDataElsewhere(r.Spec.Launch.Binds.List()):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)

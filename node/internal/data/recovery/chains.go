@@ -18,8 +18,8 @@ func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
 	if of.DataVolume() != "" {
 		return plan.NameAmong(s, plan.Counterpart(s, system, of), nil, "", 0)
 	}
-	_, service, container := state.SplitCustodyKey(of.DataKey())
-	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Carrier, state.CustodyKey(system, service, container))
+	_, service, container := state.SplitCustodyKey(cmp.Or(of.Server(), of.CustodyKey()))
+	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Server(), state.CustodyKey(system, service, container))
 }
 
 // search looks for a chain that covers a time.

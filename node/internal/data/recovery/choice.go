@@ -76,7 +76,7 @@ func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (
 
 // checkWhole refuses a source that would take only a part of a system back. Stores that are younger than it may stay as they are.
 func (o offer) checkWhole(s *state.State, req api.CopySnapshotRequest) error {
-	stores := slices.DeleteFunc(s.SystemInstances(req.System), func(r state.Instance) bool { return !r.Managed || r.Obsolete })
+	stores := slices.DeleteFunc(s.SystemInstances(req.System), func(r state.Instance) bool { return !r.HasSnapshots() || r.Obsolete })
 	found, lacking := map[string]bool{}, map[string]error{}
 	for _, r := range stores {
 		_, existed, err := o.snapshotFor(r.InstanceSpec, api.CopySnapshotRequest{FromSystem: req.FromSystem, FromBackup: req.FromBackup})

@@ -42,7 +42,7 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	if err != nil {
 		return out, err
 	}
-	isOfCarrier := to.Carrier != "" && snap.Container != to.Container
+	isOfCarrier := to.Server() != "" && snap.Container != to.Container
 	if isOfCarrier {
 		_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
 	}

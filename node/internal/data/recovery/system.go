@@ -74,7 +74,7 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
-		if len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
+		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
 			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data are not in this backup; an older one may have them", name))
 		}
 	}
@@ -87,7 +87,7 @@ func stillLacking(s, old *state.State, system string) []api.RecoveredService {
 	lacking := []api.RecoveredService{}
 	for _, name := range state.KnownServices(old, system) {
 		was, is := old.ServiceInstances(system, name), s.ServiceInstances(system, name)
-		if len(was) == 0 || was[0].Job || slices.Contains(in.Excluded, name) {
+		if len(was) == 0 || was[0].Job || was[0].IsMirror() || slices.Contains(in.Excluded, name) {
 			continue
 		}
 		key := was[0].CustodyKey()

@@ -59,6 +59,8 @@ type mirror struct {
 	disk   drbd.Disk
 	runs   bool // guarded by mu
 
+	inUse sync.RWMutex // see Keep
+
 	noting sync.Mutex
 	notes  atomic.Pointer[notes] // nil: not read yet
 
@@ -322,6 +324,25 @@ func (m *Manager) Held(system string) bool { return m.statusOf(system).Held }
 func (m *Manager) Usable(system string) bool {
 	status := m.statusOf(system)
 	return status.Mounted && !status.Held
+}
+
+// Keep puts off the deletion of a system's spent mirror until release is called.
+func (m *Manager) Keep(system string) (release func()) {
+	x := m.mirror(state.MirrorKey(system))
+	x.inUse.RLock()
+	return x.inUse.RUnlock
+}
+
+// HidesWrites reports whether this node has a copy of a system's mirror that may have writes of its own, and cannot be read now.
+func (m *Manager) HidesWrites(s *state.State, system string) bool {
+	component := state.MirrorKey(system)
+	if _, err := os.Lstat(m.cfg.StateDir(component)); err != nil {
+		return false
+	}
+	all := s.Replication.At(component)
+	own, err := m.mirror(component).look()
+	isUnread := own.Lineage != all.Lineage() || all.Primary == m.cfg.Node && !m.Usable(system)
+	return err != nil || own.Disk != reconcile.NoDisk && isUnread
 }
 
 // Paired reports whether a system's mirror has its primary here, connected to its replica. That is not promoted before it has disconnected.

@@ -146,6 +146,10 @@ func (x *mirror) keepUnclaimed(ctx context.Context, s *state.State, own reconcil
 	if !reconcile.IsMirrorSpent(s, x.component) {
 		return x.open(ctx, budget.MirrorSize(0))
 	}
+	if !x.inUse.TryLock() {
+		return nil
+	}
+	defer x.inUse.Unlock()
 	if own.Primary {
 		if err := x.demote(ctx); err != nil {
 			return err
