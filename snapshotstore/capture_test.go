@@ -236,3 +236,35 @@ func BenchmarkCapture(b *testing.B) {
 		})
 	}
 }
+
+func TestGrowingDiskClonesWithoutRoomForAll(t *testing.T) {
+	t.Parallel()
+	dir := volumeOn(t, "xfs", 320<<20)
+	check(t, exec.Command("fallocate", "-l", "160M", dir+"/db").Run())
+	for room, clones := range map[uint64]int{0: 0, 16 << 20: 1} {
+		c := capture(t, stateStore(t, Options{}), dir, StateOptions{RoomToClone: room})
+		if got := openClones(dir); got != clones {
+			t.Errorf("%d clones if %d bytes are enough", got, room)
+		}
+		c.files.Close()
+	}
+}
+
+func TestScanCacheFollowsItsFileSystem(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeInto(t, dir+"/file", 0, noise(1, 1<<16))
+	later := Options{Now: func() time.Time { return time.Now().Add(time.Minute) }}
+	opts := StateOptions{Name: "state", CacheDir: t.TempDir()}
+	putState(t, stateStore(t, later), dir, opts)
+
+	heir := stateStore(t, later)
+	if info := putState(t, heir, dir, opts); info.Unchanged != 0 {
+		t.Fatal("a file was not read, although the store lacks its content")
+	}
+	holder := stateStore(t, later)
+	putState(t, holder, dir, StateOptions{NoCache: true})
+	if info := putState(t, holder, dir, opts); info.Unchanged != 1 {
+		t.Fatal("a file was read again")
+	}
+}

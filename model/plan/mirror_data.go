@@ -14,7 +14,7 @@ import (
 // This file decides when data can go onto a mirror, and when they go on without one.
 
 func lacksMirrorRoom(d budget.Disk, size int64) string {
-	return fmt.Sprintf("its disk can spare %d MB, and the mirror needs %d MB", max(d.Left(), 0)>>20, size>>20)
+	return fmt.Sprintf("its disk has %d MB free beside its reserve, and the mirror needs %d MB", max(d.Left(), 0)>>20, size>>20)
 }
 
 // NoRoomForPartner returns why none of the nodes that could have the second copy of a system's new mirror has room for it; else "".

@@ -143,6 +143,9 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 
 func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
 	r, ok := plan.DrillSubject(s, asked.System, asked.Service)
+	if !ok && asked.Service == state.MirrorService {
+		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " is only a disk, and has no backups of its own", Hint: "Drill the data on it: isonomia backup status lists them."}
+	}
 	if !ok {
 		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " has no managed state, so it has no backups", Hint: "Drill a service that isonomia backup status lists."}
 	}

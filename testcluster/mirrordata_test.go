@@ -1,0 +1,132 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// mirroredNotes takes a health check and the file's x-isonomia. Its image has an own volume at /data.
+const mirroredNotes = `name: notes
+services:
+  app:
+    image: ./one.tar
+    stop_signal: SIGKILL
+    healthcheck: {test: "%s", interval: 1s, retries: 3}
+    deploy: {update_config: {monitor: 1ms}}
+    volumes: ["files:/files"]
+    x-isonomia: {placement: {nodes: [n2, n3]}}
+volumes: {files: }
+x-isonomia: {%s}
+`
+
+// notesSite is operated through the first node.
+type notesSite struct {
+	volumeProject
+	c *Cluster
+}
+
+func startNotesSite(t *testing.T, extension string) notesSite {
+	needs(t, "/usr/*bin/runc", "/usr/*bin/mkfs.xfs")
+	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services
+	c.AwaitVoters(3)
+	p := notesSite{newVolumeProject(t, c.Node(0), "notes"), c}
+	deployed(t, p.up("true", extension))
+	return p
+}
+
+func (p notesSite) up(health, extension string) Result {
+	p.write("compose.yaml", fmt.Sprintf(mirroredNotes, health, extension))
+	return p.node.DeployDir(p.dir)
+}
+
+// note adds a word in both volumes, after those that it expects there.
+func (p notesSite) note(before, word string) {
+	p.Helper()
+	all := strings.TrimSpace(before + " " + word)
+	p.prints("app", "for f in /data/log /files/log; do echo "+word+" >> $f; cat $f; done", all+" "+all)
+}
+
+// awaitPair waits until all is active, and the mirror in sync.
+func (p notesSite) awaitPair() (primary, replica *Node) {
+	p.Helper()
+	Await(p.T, "a mirror in sync", smokeTimeout, func() error {
+		status, err := p.node.API().Status(p.Context(), p.system, true)
+		i := slices.IndexFunc(status.Replicas, func(r api.Replica) bool { return r.Status == "sync" })
+		if i < 0 || slices.ContainsFunc(status.Instances, func(r Instance) bool { return r.Obsolete || r.Phase != phaseActive }) {
+			return errors.Join(err, fmt.Errorf("%s %+v", phases(status), status.Replicas))
+		}
+		primary = p.c.NodeNamed(status.Instances[0].Node)
+		replica = p.c.NodeNamed(status.Replicas[i].Node)
+		return nil
+	})
+	return primary, replica
+}
+
+func (p notesSite) awaitNoMirror() {
+	p.Helper()
+	Await(p.T, "the end of the mirror", smokeTimeout, func() error {
+		disks, err := p.node.API().Disks(p.Context(), "")
+		if slices.ContainsFunc(disks, func(d api.NodeDisk) bool { return len(d.Mirrors) > 0 }) {
+			return fmt.Errorf("%+v", disks)
+		}
+		return err
+	})
+}
+
+func TestMirrorComesAndGoes_Long(t *testing.T) {
+	p := startNotesSite(t, "")
+	p.note("", "plain")
+	if r := p.up("false", "mirror: true"); r.Code != ExitRolledBack {
+		t.Fatalf("a conversion whose program fails: %+v", r)
+	}
+	p.note("plain", "back")
+	deployed(t, p.up("true", "mirror: true"))
+	p.note("plain back", "mirrored")
+	primary, _ := p.awaitPair()
+	says(t, p.cli("gc", "--yes"), ExitDone, "are on the mirror now")
+	says(t, cli(t, p.node, "df"), ExitDone, "MIRROR OF", "primary", "copy", "volume-files")
+	says(t, p.cli("snapshot", "mirror-disk"), ExitFailed, "app, volume-files")
+
+	deployed(t, p.cli("snapshot"))
+	p.note("plain back mirrored", "mistake")
+	deployed(t, cli(t, p.node, "drain", primary.Name, "--yes"))
+	deployed(t, p.cli("restore", "--yes"))
+	p.note("plain back mirrored", "restored")
+
+	deployed(t, p.up("true", ""))
+	p.note("plain back mirrored restored", "")
+	p.awaitNoMirror()
+}
+
+// TestMirroredDataOutliveTheirDisk_Long goes on from snapshots twice: without the primary, and without the cluster.
+func TestMirroredDataOutliveTheirDisk_Long(t *testing.T) {
+	p := startNotesSite(t, "mirror: true, copies: 3, backups: {take_over: never}")
+	primary, _ := p.awaitPair()
+	p.note("", "saved")
+	key := addSiteRemote(t, p.node)
+	deployed(t, cli(t, p.node, "backup", "run"))
+	deployed(t, p.cli("drill", "volume-files"))
+
+	p.prints("app", "echo late > /files/photo", "")
+	deployed(t, primary.Exec(t.Context(), "sync", "-f", dataDir+"/state/notes/mirror-disk@mirror/mount"))
+	primary.PowerOff()
+	for _, service := range []string{"volume-files", "app"} {
+		Await(t, "the take-over", smokeTimeout, func() error { return p.cli("restore", service+"@1", "--take-over", "--force", "--yes").Failure() })
+	}
+	awaitOutput(t, p.node, "saved", "exec", "--system", p.system, "app", "--", "cat", "/files/log")
+	primary.Revive()
+	awaitOutput(t, p.node, "photo", "snapshots", "salvage", "--system", p.system, "volume-files")
+	deployed(t, cli(t, p.node, "snapshots", "salvage", "--system", p.system, "volume-files", "photo"))
+	p.prints("app", "cat /files/photo", "late")
+
+	p.node = replaceSite(t, p.c, 1).Node(0)
+	says(t, cli(t, p.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"), ExitDone, "its mirror needs two nodes")
+	p.note("saved", "recovered")
+}
