@@ -180,9 +180,9 @@ func (i *instances) sweepMirrored(system string) {
 }
 
 // MirrorDisks measures this node's copies of mirrors.
-func (a *Agent) MirrorDisks(ctx context.Context) (all []api.MirrorDisk) {
+func (a *Agent) MirrorDisks(ctx context.Context) (all []api.MirrorCopy) {
 	for _, m := range a.Replication.Mirrors() {
-		all = append(all, api.MirrorDisk{System: m.System, Primary: m.Primary, Size: m.Reserved, Used: m.Room.Used, Services: a.instances.measureMirrored(ctx, m.System)})
+		all = append(all, api.MirrorCopy{System: m.System, Primary: m.Primary, Size: m.Reserved, Used: m.Room.Used, Services: a.instances.measureMirrored(ctx, m.System)})
 	}
 	return all
 }

@@ -24,11 +24,11 @@ type NodeDisk struct {
 	Other     int64         `json:"other"`     // the rest of the machine, and what the file system keeps for root
 	Services  []ServiceDisk `json:"services"`  // the largest first
 	Error     string        `json:"error,omitempty"`
-	Mirrors   []MirrorDisk  `json:"mirrors,omitempty"` // each is also among Services, as mirror-disk
+	Mirrors   []MirrorCopy  `json:"mirrors,omitempty"` // each is also among Services, as mirror-disk
 }
 
-// MirrorDisk is a node's copy of a system's mirror.
-type MirrorDisk struct {
+// MirrorCopy is a node's copy of a system's mirror.
+type MirrorCopy struct {
 	System   string        `json:"system"`
 	Primary  bool          `json:"primary"`
 	Size     int64         `json:"size"`
