@@ -200,11 +200,11 @@ func (d Disk) growDevice(ctx context.Context, dev device) error {
 	if err := d.resizeLoops(); err != nil {
 		return err
 	}
-	args := []string{"resize", dev.minor(), "--assume-clean"} // XFS reads nothing that it has not written
-	if dev.link != Connected {
-		args = append(args, "--assume-peer-has-space")
+	assumption := "--assume-peer-has-space"
+	if dev.link == Connected {
+		assumption = "--assume-clean" // XFS reads nothing that it has not written
 	}
-	if err := drbdsetup(ctx, args...); err != nil {
+	if err := drbdsetup(ctx, "resize", dev.minor(), assumption); err != nil {
 		return err
 	}
 	wait.Retry(ctx, noticeTime, pollInterval, func() bool { return dev.size() > before }) // for the peer's answer
