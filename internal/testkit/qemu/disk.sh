@@ -1,4 +1,4 @@
-# Makes kernel, initrd and disk: a small Debian of the release $1 with systemd and sshd. key logs root in. Name and address come from the kernel's command line.
+# Makes kernel, initrd and disk: a small Debian of the release $1 with systemd and sshd. key logs root in.
 . /etc/os-release
 sources=/etc/apt/sources.list.d/debian.sources
 [ -e $sources ] || sources=/etc/apt/sources.list
