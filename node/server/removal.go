@@ -167,9 +167,6 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		if endsWithNode := state.IsMirror(key) && state.Heir(s, key).Node == ""; endsWithNode || !s.DependsOn(key, id) {
 			continue
 		}
-		if state.IsMirror(key) && state.Heir(s, key).Node == "" { // it ends, and the states on it speak for themselves
-			continue
-		}
 		var st api.RemovedState
 		st.System, st.Service, _ = state.SplitCustodyKey(key)
 		source := key

@@ -314,7 +314,7 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
 		Pattern: "POST /v1/promote", Right: access.Deploy, Handler: handle(asked(n.postPromote)),
-		ID: "promote", Summary: "Give a PostgreSQL server another primary",
+		ID: "promote", Summary: "Give a PostgreSQL server or a mirror another primary",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.Promoted](),
 	}, {
 		Pattern: "GET /v1/snapshots/diff", Right: access.Deploy, Handler: handle(n.getDiff),
