@@ -73,7 +73,8 @@ function running(instances, replicas, of) {
     failed?.output && section(`Last output on ${failed.node}`, output(failed.output)),
     section("Instances", h(Instances, { instances, namedBy: "Node" })),
     instances.some(({ mirrored }) => mirrored) ? h(Mirror, { system: of.system }) : replicaSection({ replicas, namedBy: "Node" }),
-    !instances.some(isMirror) && h(Charts, { of, measures: serves ? ["cpu", "memory", "connections", "received", "sent"] : ["cpu", "memory"] }),
+    !instances.some(isMirror) &&
+      h(Charts, { of, measures: serves ? ["cpu", "memory", "connections", "received", "sent"] : ["cpu", "memory"] }),
   ];
 }
 
