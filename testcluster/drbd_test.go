@@ -1,0 +1,67 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+)
+
+// TestDriverOnDRBD runs the driver's contract, which make test runs on the fake, with both ends in one guest.
+//
+//soak:kernel
+func TestDriverOnDRBD(t *testing.T) {
+	soak.Only(t)
+	t.Setenv(RaceEnv, "")
+	c := New(t, 1, WithGuests(1, 1024))
+	compile := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", filepath.Join(c.bin, "drbd.test"), "../internal/mirror/drbd")
+	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	r := c.Node(0).Exec(t.Context(), "/usr/bin/env", "TMPDIR=/var/tmp", binDir+"/drbd.test", "-drbd", "-test.v")
+	says(t, r, 0, "--- PASS: TestContract", "--- PASS: TestOnlyRootReachesThePort")
+	t.Log(r.Stdout)
+}
+
+// TestMirrorSetUp_Long: a mirror is refused until two nodes have DRBD, and a node that is removed keeps nothing of it in its kernel.
+func TestMirrorSetUp_Long(t *testing.T) {
+	t.Parallel()
+	c := New(t, 2, WithFakeDRBD(), WithoutInvariants()) // it ends with half a mirror
+	first := c.Node(0)
+	second := c.Node(1)
+	module := second.machine.etc + fakeDRBDDir + "/proc/drbd"
+	succeeded(t, os.Rename(module, module+".away"))
+	c.Start()
+	c.AwaitMembers(2)
+
+	model := t.TempDir()
+	succeeded(t, os.WriteFile(model+"/services.hcl", []byte("service \"db\" {\n type = \"sqlite-database\"\n state { mirror = true }\n}\n"), 0o644))
+	says(t, first.DeployDir(model), 1, "n2: its kernel", "lacks the module drbd")
+	awaitFindings(t, second, doctorCommand+"--data "+dataDir, "note mirror")
+
+	succeeded(t, os.Rename(module+".away", module))
+	deployed(t, first.DeployDir(model))
+	awaitFindings(t, second, doctorCommand+"--data "+dataDir, "ok mirror")
+	Await(t, "a mirror in sync", smokeTimeout, func() error {
+		if status, err := first.Status(); err != nil || len(status.Replicas) != 1 || status.Replicas[0].Status != "sync" {
+			return fmt.Errorf("%+v: %w", status.Replicas, err)
+		}
+		return nil
+	})
+
+	deployed(t, cli(t, first, "remove", second.Name, "--yes"))
+	Await(t, "the end of the device, its mount and its processes", smokeTimeout, func() error {
+		const root = etcDir + fakeDRBDDir
+		left := second.Exec(t.Context(), "/bin/sh", "-c", "grep -hs -e cs: -e @mirror -e isonomia- "+root+"/proc/drbd /proc/*/comm; grep @mirror /proc/mounts; ls "+root+"/run/isonomia-drbd")
+		if left.Stdout != "" {
+			return fmt.Errorf("left: %s", left.Stdout)
+		}
+		return left.Failure()
+	})
+}
