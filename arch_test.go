@@ -102,6 +102,9 @@ var startsPrograms = map[string]string{
 	"internal/upload":       "git, for the modes of files on Windows",
 	"node/build":            "builds, in their sandbox",
 
+	"internal/mirror/drbd":              "the tools of DRBD and XFS",
+	"internal/mirror/detached":          "relay and syncer",
+	"internal/mirror/syncer/syncertest": "tests",
 	"internal/backup/remote/remotetest": "tests",
 }
 
