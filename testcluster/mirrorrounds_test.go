@@ -243,7 +243,7 @@ func TestMirrorLosesUploadsWithoutTheSync(t *testing.T) {
 	t.Error("no upload was lost")
 }
 
-// TestMirror_Long takes the agents through a switchover and a failover, on the fake of DRBD.
+// TestMirror_Long takes the agents through a switchover and two failovers, on the fake of DRBD.
 func TestMirror_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc")
 	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services
@@ -253,4 +253,11 @@ func TestMirror_Long(t *testing.T) {
 		l.without(l.primary, func() { deployed(t, l.project.cli("promote", "web", "--yes")) })
 	})
 	l.round("power cut", (*mirrorLab).cutPrimary)
+	l.round("only the replica returns", func(l *mirrorLab) {
+		succeeded(t, c.each([]*Node{l.primary, l.replica}, (*Node).powerOff))
+		l.replica.PowerOn()
+		l.await("the replica to withdraw", func(status Status) bool { return !isMirrorInSync(status) })
+		l.project.takeOverAsStatusSays()
+		l.awaitHeir()
+	})
 }

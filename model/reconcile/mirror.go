@@ -109,9 +109,10 @@ func nextAsReplica(s *state.State, component, self string, own MirrorCopy) Mirro
 	me, _ := all.Replica(self)
 	_, _, due := Promotion(s, component, self)
 	isRuined := own.Disk == NoDisk || own.Disk == DiskFailed
+	mayLackWrites := own.Disk != DiskCurrent && !own.Ahead // it may have failed before it went down, or lost its cache
 	primaryServes := !s.Nodes.At(all.Primary).Down && !all.Promoting && all.Failure == ""
 	switch {
-	case isRuined && (me.Status != state.Async || me.Whole):
+	case isRuined && (me.Status != state.Async || me.Whole), mayLackWrites && me.Status == state.Sync:
 		return MirrorWithdraw
 	case own.Disk == DiskFailed:
 		return MirrorDown

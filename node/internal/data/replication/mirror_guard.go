@@ -28,17 +28,23 @@ type guard struct {
 	obeying sync.Mutex // held for a round; guards what follows
 	ruled   string     // the rule that was stored last, with its revision
 	apart   time.Time  // since when the pair is not in sync
-	ensured time.Time  // when relay and syncer were last looked after
 
-	changing atomic.Bool // the disk is being mounted or unmounted
-	opening  atomic.Bool // it is being mounted, which must not be held
-	serves   atomic.Bool // it is mounted, and obeys a rule for programs
-	marking  sync.Mutex  // held while marks are proposed
+	closing atomic.Bool // the disk is being unmounted
+	opening atomic.Bool // it is being mounted, which must not be held
+	serves  atomic.Bool // it is mounted, and obeys a rule for programs
+	marking sync.Mutex  // held while marks are proposed
 }
 
 func (x *mirror) keepGuard(ctx context.Context) {
-	for complaint := ""; ctx.Err() == nil; wait.For(ctx, guardPoll) {
-		if err := x.round(ctx); err != nil && err.Error() != complaint && ctx.Err() == nil {
+	var aside sync.WaitGroup // a process that hangs must not delay a round
+	defer aside.Wait()
+	aside.Go(func() { x.repeat(ctx, idlePoll, x.ensureProcesses) })
+	x.repeat(ctx, guardPoll, x.round)
+}
+
+func (x *mirror) repeat(ctx context.Context, every time.Duration, step func(context.Context) error) {
+	for complaint := ""; ctx.Err() == nil; wait.For(ctx, every) {
+		if err := step(ctx); err != nil && err.Error() != complaint && ctx.Err() == nil {
 			complaint = err.Error()
 			x.cfg.Log.Warn("guarding a mirror", "system", x.system, "err", err)
 		}
@@ -57,11 +63,10 @@ func (x *mirror) round(ctx context.Context) error {
 	case reconcile.MirrorAbandon:
 		return x.abandonLocked(ctx, "this node does not have the primary any more")
 	case reconcile.MirrorLead, reconcile.MirrorUnlink:
-		err = x.lead(ctx, s, own)
+		return x.lead(ctx, s, own)
 	default:
-		err = x.noteAhead(own)
+		return x.noteAhead(own)
 	}
-	return errors.Join(err, x.ensureProcesses(ctx, own))
 }
 
 func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
@@ -78,7 +83,7 @@ func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorC
 		return err
 	}
 	all := s.Replication.At(x.component)
-	x.serves.Store(!x.changing.Load() && !all.Promoting && own.Lineage == all.Lineage())
+	x.serves.Store(!x.opening.Load() && !x.closing.Load() && !all.Promoting && own.Lineage == all.Lineage())
 
 	x.apart = cmp.Or(x.apart, time.Now())
 	stream := reconcile.Stream{Stalled: time.Since(x.apart)}
@@ -123,16 +128,17 @@ func (x *mirror) noteAhead(own reconcile.MirrorCopy) error {
 	return x.note(func(n *notes) { n.Ahead = true })
 }
 
-func (x *mirror) ensureProcesses(ctx context.Context, own reconcile.MirrorCopy) (err error) {
-	if time.Since(x.ensured) < idlePoll {
-		return nil
-	}
-	x.ensured = time.Now()
-	if own.Link != reconcile.Unlinked {
+func (x *mirror) ensureProcesses(ctx context.Context) (err error) {
+	if linkOf(x.statusOf(x.system)) != reconcile.Unlinked {
 		err = x.ensureRelay(ctx)
 	}
-	if x.statusOf(x.system).Mounted && !x.changing.Load() {
-		err = errors.Join(err, syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint()))
+	staysMounted := func() bool { return !x.closing.Load() && x.statusOf(x.system).Mounted }
+	if !staysMounted() {
+		return err
+	}
+	err = errors.Join(err, syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint()))
+	if !staysMounted() {
+		return syncer.Kill(x.cfg.Mirror.DataDir, x.system)
 	}
 	return err
 }
@@ -150,6 +156,8 @@ func (m *Manager) Abandon(ctx context.Context, system, why string) error {
 
 func (x *mirror) abandonLocked(ctx context.Context, why string) error {
 	x.serves.Store(false)
+	x.closing.Store(true)
+	defer x.closing.Store(false)
 	defer x.cfg.Mirror.Changed()
 	defer signal(x.wake)
 	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {

@@ -97,10 +97,8 @@ func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.Mi
 // promote leaves the rule to the guard, unless no program can run yet.
 func (x *mirror) promote(ctx context.Context, isUnused bool) error {
 	x.serves.Store(false)
-	x.changing.Store(true)
 	x.opening.Store(true)
 	defer x.cfg.Mirror.Changed()
-	defer x.changing.Store(false)
 	defer x.opening.Store(false)
 	x.cfg.Mirror.Mounting(x.system)
 	if err := x.up(ctx); err != nil {
@@ -126,12 +124,12 @@ func (x *mirror) up(ctx context.Context) error {
 }
 
 func (x *mirror) demote(ctx context.Context) error {
-	x.obeying.Lock() // so that no round starts the syncer again
-	x.changing.Store(true)
+	x.obeying.Lock() // so that no round says that it serves
+	x.closing.Store(true)
 	x.serves.Store(false)
 	x.obeying.Unlock()
 	defer x.cfg.Mirror.Changed()
-	defer x.changing.Store(false)
+	defer x.closing.Store(false)
 	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
 		return err
 	}
