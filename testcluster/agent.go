@@ -208,7 +208,6 @@ func (l launch) argv(n *Node) []string {
 }
 
 func (n *Node) exec(h *host, l launch) error {
-	l.env = slices.Concat(n.c.config.env, l.env)
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err

@@ -58,17 +58,12 @@ type config struct {
 	fakeDRBD   bool
 	ext4       bool // the disk is one; else it is in memory
 
-	env []string // of every agent
-
 	guests, guestMegabytes int
 	guestReleases          map[int]qemu.Release
 }
 
 // Option changes a cluster.
 type Option func(*config)
-
-// WithAgentEnv adds KEY=VALUE to the environment of every agent.
-func WithAgentEnv(env ...string) Option { return func(c *config) { c.env = append(c.env, env...) } }
 
 // WithDisk gives each node a data directory of its own of that many bytes, for
 // tests of full disks. It is in memory, and survives a power cut.

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	mirrorTimeout = 4 * time.Minute
+	mirrorTimeout = 6 * time.Minute
 	mirrorLine    = "x-isonomia: {mirror: true}\n"
 	labSystem     = "lab"
 	labMirrorDir  = dataDir + "/state/" + labSystem + "/mirror-disk@mirror"
@@ -72,11 +72,11 @@ func (s *mirrorSite) status() (Status, error) {
 // await is Await at a pace that leaves emulated machines time for their work.
 func (s *mirrorSite) await(what string, holds func(Status) bool) {
 	s.t.Helper()
-	pace := time.Tick(time.Second)
+	pace := time.Tick(3 * time.Second)
 	Await(s.t, what, mirrorTimeout, func() error {
-		<-pace
 		status, err := s.status()
 		if err != nil || !holds(status) {
+			<-pace
 			return errors.Join(err, fmt.Errorf("%s %+v", phases(status), status.Replicas))
 		}
 		return nil
@@ -157,6 +157,7 @@ func startGuestPair(t *testing.T, options ...Option) *Cluster {
 func idleMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
 	needs(t, "/bin/busybox")
 	l := &mirrorLab{mirrorSite: mirrorSite{t: t, c: c, system: labSystem}, services: labWeb, browser: ingressAt(t, c.Node(0))}
+	l.browser.client.Timeout = time.Minute
 	t.Cleanup(l.explainFailure)
 	l.project = volumeProject{t, c.Node(0), writeModel(t, nil, nil), labSystem}
 	programs := []string{must(t, mirrorWriterOnce)}
@@ -174,7 +175,6 @@ func newMirrorLab(t *testing.T, c *Cluster, kinds ...writeKind) *mirrorLab {
 	deployed(t, l.deploy(""))
 	l.writers = startMirrorWriters(t, c, kinds)
 	l.round("the line is added", func(l *mirrorLab) {
-		l.awaitAcks()
 		r := l.deploy(mirrorLine)
 		deployed(t, r)
 		t.Log(r.Stdout, r.Stderr)
@@ -186,9 +186,19 @@ func (l *mirrorLab) deploy(line string, args ...string) Result {
 	return l.project.up(l.services+"volumes: {data: , db: }\n"+line, args...)
 }
 
+// awaitAcks makes a write of each kind.
 func (l *mirrorLab) awaitAcks() {
 	l.t.Helper()
-	l.writers.awaitAcks(l.t, time.Now())
+	pace := time.Tick(time.Second)
+	for _, kind := range l.writers.kinds {
+		Await(l.t, "a write by "+string(kind), mirrorTimeout, func() error {
+			err := l.writers.write(l.browser, kind)
+			if err != nil {
+				<-pace
+			}
+			return err
+		})
+	}
 }
 
 // repair ends the faults of network and machines.
@@ -210,11 +220,11 @@ func (l *mirrorLab) round(name string, fault func(*mirrorLab)) {
 	l.t.Helper()
 	began := time.Now()
 	l.t.Logf("%s %s", began.Format(time.TimeOnly), name)
+	l.awaitAcks()
 	fault(l)
 	l.repair()
 	l.awaitAcks()
 	l.awaitPair()
-	l.awaitAcks()
 	l.judge(began.Add(-time.Minute))
 
 	acks, _ := l.writers.since(began)

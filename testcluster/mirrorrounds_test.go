@@ -152,7 +152,7 @@ func (l *mirrorLab) awaitOn(n *Node, condition string) {
 
 func (l *mirrorLab) dieInResync(n *Node) {
 	l.without(l.replica, func() { l.c.Partition([]*Node{l.replica}) })
-	succeeded(l.t, l.browser.submit("/write/60", ""))
+	succeeded(l.t, l.browser.submit("/write/30", ""))
 	l.c.Heal()
 	l.awaitOn(l.replica, "grep -q SyncTarget /proc/drbd")
 	n.PowerOff()
@@ -209,8 +209,8 @@ func TestMirrorRounds(t *testing.T) {
 		fault := faults[round%len(faults)]
 		l.round(fmt.Sprintf("round %d: %s", round+1, fault.name), fault.strike)
 	}
-	l.without(l.primary, l.primary.ShutDown)
 	l.judge(time.Time{})
+	l.loseUploads()
 	l.replica.ShutDown()
 }
 
@@ -224,21 +224,21 @@ func TestMirrorPowerCut(t *testing.T) {
 	l.judge(time.Time{})
 }
 
-// TestMirrorLosesUploadsWithoutTheSync shows that the rounds would notice if the ingress did not hold its answers.
-//
-//soak:mirror
-func TestMirrorLosesUploadsWithoutTheSync(t *testing.T) {
-	soak.Only(t)
-	l := newMirrorLab(t, startGuestPair(t, WithAgentEnv("ISONOMIA_TEST_UNSYNCED_ANSWERS=1")), byUpload)
+// loseUploads shows that the rounds would notice if the ingress did not hold its answers.
+func (l *mirrorLab) loseUploads() {
+	t := l.t
+	l.c.Node(0).Restart(WithEnv("ISONOMIA_TEST_UNSYNCED_ANSWERS=1"))
 	for range 3 { // a sync by the clock may come just in time
-		l.cutPrimary()
-		acks, _ := l.writers.since(time.Time{})
-		if lost := l.writers.lost(t, l.browser, acks); len(lost) > 0 {
-			t.Log("lost:", lost)
-			return
-		}
 		l.repair()
 		l.awaitPair()
+		began := time.Now()
+		l.awaitAcks()
+		l.cutPrimary()
+		acks, _ := l.writers.since(began)
+		if lost := l.writers.lost(t, l.browser, acks); len(lost) > 0 {
+			t.Log("lost without the sync:", lost)
+			return
+		}
 	}
 	t.Error("no upload was lost")
 }

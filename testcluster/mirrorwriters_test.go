@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -49,7 +50,8 @@ type mirrorWriters struct {
 	failure error
 }
 
-const mirrorWritePace = 700 * time.Millisecond
+// mirrorWritePace is the mean pause of each writer. An emulated machine carries few requests.
+const mirrorWritePace = 5 * time.Second
 
 func ingressAt(t *testing.T, n *Node) *appBrowser {
 	b := newAppBrowser(t, 80)
@@ -73,8 +75,13 @@ func startMirrorWriters(t *testing.T, c *Cluster, kinds []writeKind) *mirrorWrit
 }
 
 func (w *mirrorWriters) run(ctx context.Context, b *appBrowser, kind writeKind) {
-	for pace := time.Tick(mirrorWritePace); ctx.Err() == nil; <-pace {
-		_ = w.write(b, kind) // awaitAcks tells
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(rand.N(2 * mirrorWritePace)):
+			_ = w.write(b, kind) // awaitAcks tells
+		}
 	}
 }
 

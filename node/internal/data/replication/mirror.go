@@ -234,6 +234,8 @@ func (x *mirror) adopt(n *notes, s *state.State) {
 func (x *mirror) pairName() string { return shortName("", x.system) }
 
 func (x *mirror) ensureRelay(ctx context.Context) error {
+	x.ensuring.Lock()
+	defer x.ensuring.Unlock()
 	n, err := x.readNotes()
 	if err != nil {
 		return err

@@ -25,20 +25,22 @@ const (
 
 // guard makes a mirror's disk obey the log. It never waits for the mirrored file system.
 type guard struct {
-	obeying sync.Mutex // held for a round; guards what follows
-	ruled   string     // the rule that was stored last, with its revision
-	apart   time.Time  // since when the pair is not in sync
+	obeying sync.Mutex   // held for a round; guards what follows
+	ruled   string       // the rule that was stored last, with its revision
+	apart   time.Time    // since when the pair is not in sync
+	calm    *state.State // by which the last round found the pair in sync, and nothing to do
 
-	closing atomic.Bool // the disk is being unmounted
-	opening atomic.Bool // it is being mounted, which must not be held
-	serves  atomic.Bool // it is mounted, and obeys a rule for programs
-	marking sync.Mutex  // held while marks are proposed
+	closing  atomic.Bool // the disk is being unmounted
+	opening  atomic.Bool // it is being mounted, which must not be held
+	serves   atomic.Bool // it is mounted, and obeys a rule for programs
+	marking  sync.Mutex  // held while marks are proposed
+	ensuring sync.Mutex  // held while relay or syncer are looked after
 }
 
 func (x *mirror) keepGuard(ctx context.Context) {
 	var aside sync.WaitGroup // a process that hangs must not delay a round
 	defer aside.Wait()
-	aside.Go(func() { x.repeat(ctx, idlePoll, x.ensureProcesses) })
+	aside.Go(func() { x.repeat(ctx, streamingPoll, x.ensureProcesses) })
 	x.repeat(ctx, guardPoll, x.round)
 }
 
@@ -59,6 +61,10 @@ func (x *mirror) round(ctx context.Context) error {
 		return err
 	}
 	s := x.cfg.Cluster.State() // after the look: an older one could lack the promotion that was seen
+	if s == x.calm && own.Link == reconcile.LinkInSync && x.serves.Load() {
+		return nil
+	}
+	x.calm = nil
 	switch reconcile.NextForMirror(s, x.component, x.cfg.Node, own) {
 	case reconcile.MirrorAbandon:
 		return x.abandonLocked(ctx, "this node does not have the primary any more")
@@ -90,7 +96,11 @@ func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorC
 	if own.Link == reconcile.LinkInSync {
 		x.apart = time.Time{}
 	}
-	for _, mark := range reconcile.MirrorMarks(s, x.component, x.cfg.Node, own, stream, x.cfg.SoleVoter()) {
+	marks := reconcile.MirrorMarks(s, x.component, x.cfg.Node, own, stream, x.cfg.SoleVoter())
+	if len(marks) == 0 && unstored == nil && x.apart.IsZero() && !x.Held(x.system) {
+		x.calm = s
+	}
+	for _, mark := range marks {
 		if survivesBoot := unstored == nil || mark.Status == state.Async; survivesBoot && x.marking.TryLock() {
 			go func() {
 				defer x.marking.Unlock()
@@ -120,9 +130,12 @@ func (x *mirror) storeRule(s *state.State) error {
 
 // noteAhead remembers that the primary has lost its disk. After a boot, that disk may not know.
 func (x *mirror) noteAhead(own reconcile.MirrorCopy) error {
+	if own.Ahead || own.Link != reconcile.LinkUp {
+		return nil
+	}
 	status, err := x.disk.Status()
 	standsIn := !status.Primary && status.Disk == drbd.UpToDate && status.Link == drbd.Connected && status.PeerDisk == drbd.Diskless
-	if err != nil || !standsIn || own.Ahead {
+	if err != nil || !standsIn {
 		return err
 	}
 	return x.note(func(n *notes) { n.Ahead = true })
@@ -136,11 +149,17 @@ func (x *mirror) ensureProcesses(ctx context.Context) (err error) {
 	if !staysMounted() {
 		return err
 	}
-	err = errors.Join(err, syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint()))
+	err = errors.Join(err, x.ensureSyncer(ctx))
 	if !staysMounted() {
 		return syncer.Kill(x.cfg.Mirror.DataDir, x.system)
 	}
 	return err
+}
+
+func (x *mirror) ensureSyncer(ctx context.Context) error {
+	x.ensuring.Lock()
+	defer x.ensuring.Unlock()
+	return syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint())
 }
 
 // Abandon ends the programs on a system's mirror, and then takes it down. No write that is held succeeds.

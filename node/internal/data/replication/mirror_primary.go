@@ -110,7 +110,7 @@ func (x *mirror) promote(ctx context.Context, isUnused bool) error {
 	if err := x.disk.Promote(ctx); err != nil {
 		return err
 	}
-	return syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint())
+	return x.ensureSyncer(ctx)
 }
 
 func (x *mirror) up(ctx context.Context) error {

@@ -29,11 +29,15 @@ type Room struct {
 // keepRoom grows a mounted disk before it is full, and closes one whose file system has shut itself down. Its repair mounts it again.
 func (x *mirror) keepRoom(ctx context.Context) {
 	for filled := int64(0); ctx.Err() == nil; wait.For(ctx, roomPoll) {
-		if !x.serves.Load() || x.Held(x.system) {
+		if !x.serves.Load() {
 			continue
 		}
-		if size := x.statusOf(x.system).Size; size != filled && x.finishGrowth(ctx) == nil {
-			filled = size
+		status := x.statusOf(x.system)
+		if status.Held {
+			continue
+		}
+		if status.Size != filled && x.finishGrowth(ctx) == nil {
+			filled = status.Size
 		}
 		used, free, err := x.disk.Usage()
 		if errors.Is(err, syscall.EIO) && x.serves.Load() {
