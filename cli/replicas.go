@@ -48,6 +48,9 @@ func mirrorNotes(in api.Instance) (notes []string) {
 	if in.Mirror.Held {
 		notes = append(notes, "writes are held")
 	}
+	if in.Mirror.Used == 0 {
+		return append(notes, byteSize(in.Mirror.Size))
+	}
 	return append(notes, byteSize(in.Mirror.Used)+" of "+byteSize(in.Mirror.Size)+" used")
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -82,11 +83,12 @@ func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
 }
 
 func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
+	noun := plan.WriteNoun(p.Instance.CustodyKey())
 	switch node := s.Nodes.At(p.Heir.Node); {
 	case node.Down && len(BestCopies(s, p.Instance.CustodyKey(), nil)) > 0:
 		other := s.NodeName(BestCopies(s, p.Instance.CustodyKey(), nil)[0])
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
-			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits: isonomia promote %s --to %s --system %s.", req.Service, other, req.System)}
+			Hint: fmt.Sprintf("Start one of them. To go on without the newest %ss: isonomia promote %s --to %s --system %s.", noun, req.Service, other, req.System)}
 	case node.Down && p.Instance.IsMirror():
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the other copy of the mirror", p.Holder.Name, node.Name),
 			Hint: fmt.Sprintf("Start one of them. To go on without the newest writes, name a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %s.",
@@ -95,9 +97,9 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
 			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits, name a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}
 	case !req.TakeOver:
-		loss := "no acknowledged commit is lost"
-		if p.Heir.Unproven {
-			loss = "it may lack commits"
+		loss := "no acknowledged " + noun + " is lost"
+		if p.Heir.Unproven || p.Heir.Problem == Unconfirmed {
+			loss = "it may lack " + noun + "s"
 		}
 		return &Refusal{Message: fmt.Sprintf("the primary of %s is on %s, which is down", req.Service, p.Holder.Name),
 			Hint: fmt.Sprintf("To promote the replica on %s, add --take-over: %s.", node.Name, loss)}

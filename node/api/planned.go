@@ -79,7 +79,6 @@ func (s RestoreSource) IsNoWorseThan(planned *RestoreSource) bool {
 	if !s.Promotion.Unproven || planned.Promotion == nil {
 		return true
 	}
-	shown := *planned.Promotion
-	shown.Mirror = s.Promotion.Mirror // a client of an earlier release does not send that back
-	return *s.Promotion == shown
+	shown := planned.Promotion // a client of an earlier release sends back only these fields
+	return shown.Unproven && shown.Node == s.Promotion.Node && shown.Lagging == s.Promotion.Lagging
 }

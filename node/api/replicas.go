@@ -28,8 +28,8 @@ type Replica struct {
 
 // MirrorDisk is the disk with the mirrored data of a system.
 type MirrorDisk struct {
-	Size int64 `json:"size"` // bytes, on each of its nodes
-	Used int64 `json:"used"`
+	Size int64 `json:"size"`           // bytes, on each of its nodes
+	Used int64 `json:"used,omitempty"` // absent until it has been measured
 	Held bool  `json:"held,omitempty"` // writes wait for the replica
 }
 
@@ -48,6 +48,8 @@ type Promotion struct {
 	Lagging bool `json:"lagging,omitempty"`
 	// Mirror says that it is a mirror's.
 	Mirror bool `json:"mirror,omitempty"`
+	// Unconfirmed says that this side of a mirror has been down since it was last known to be in sync.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // Loss says what the promotion costs, for people.
@@ -61,6 +63,9 @@ func (p Promotion) Loss() string {
 	}
 	if p.Unproven {
 		return "it may lack " + noun + "s, if it fell behind just before the cluster was rebuilt"
+	}
+	if p.Unconfirmed {
+		return "it lacks writes only if its disk had failed before it went down"
 	}
 	return "no acknowledged " + noun + " is lost"
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
@@ -41,7 +42,9 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 		if deposed || s.Nodes.At(was.Primary).Down || !s.IsMember(was.Primary) {
 			how = "in a failover from "
 		}
-		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async, Mirror: state.IsMirror(component)}.Loss())
+		promotion := api.Promotion{Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async,
+			Mirror: state.IsMirror(component), Unconfirmed: heir.Problem == reconcile.Unconfirmed}
+		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+promotion.Loss())
 	}
 	if now.Failure != "" && (was.Failure == "" || was.Primary != now.Primary) {
 		events = append(events, api.Event{Kind: api.EventReplica, System: system, Service: service, Message: "the primary on " + s.NodeName(now.Primary) + " cannot " + plan.WriteNoun(component) + ": " + now.Failure})

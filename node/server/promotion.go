@@ -15,7 +15,8 @@ import (
 // A take-over of a server that replicates, or of a database in it, promotes a replica if it can.
 
 func apiPromotion(s *state.State, component string, heir state.Replica) *api.Promotion {
-	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async, Mirror: state.IsMirror(component)}
+	return &api.Promotion{Node: s.NodeName(heir.Node), Unproven: heir.Unproven, Lagging: heir.Unproven && heir.Status == state.Async,
+		Mirror: state.IsMirror(component), Unconfirmed: heir.Problem == reconcile.Unconfirmed}
 }
 
 // cargoOf names what a promotion takes along.
@@ -64,7 +65,7 @@ func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component strin
 	switch trouble := cmp.Or(replica.Problem, node.Sick); {
 	case trouble == "":
 	case trouble == reconcile.Unconfirmed:
-		p.Warnings = append(p.Warnings, fmt.Sprintf("the copy on %s has been down since it was last known to be in sync: if its disk had failed before that, it lacks the newest writes", node.Name))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the copy on %s has been down since it was last known to be in sync: bring back the primary if you can", node.Name))
 	case state.IsMirror(component):
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the mirror may fail on %s: %s", node.Name, trouble))
 	default:

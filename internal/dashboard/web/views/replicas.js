@@ -44,7 +44,8 @@ export function Mirror({ system }) {
       ["Replica", replica ? nodeName(replica.node) : "None"],
       ["Status", replica && h(Standing, { replica })],
       ["Writes", disk?.held && status("down", "held")],
-      ["Size", disk && `${bytes(disk.used)} of ${bytes(disk.size)} used`],
+      ["Size", disk && bytes(disk.size)],
+      ["Used", disk?.used && bytes(disk.used)],
     ]),
   );
 }

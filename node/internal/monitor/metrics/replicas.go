@@ -58,7 +58,9 @@ func (k *Cluster) collectMirrors(c *collector) {
 	}
 	for system, m := range bySystem {
 		size(float64(m.Size), system)
-		used(float64(m.Used), system)
+		if m.Used > 0 {
+			used(float64(m.Used), system)
+		}
 		held.flag(m.Held, system)
 	}
 }

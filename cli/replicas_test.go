@@ -1,0 +1,26 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func TestMirrorDuringItsFirstCopy(t *testing.T) {
+	t.Parallel()
+	disk := api.Instance{Service: "mirror-disk", Node: "n1", Role: api.RolePrimary, Mirrored: true, Mirror: &api.MirrorDisk{Size: 2e9, Held: true}}
+	if note := instanceNote(disk, time.Time{}); !strings.HasPrefix(note, "primary; writes are held; 2") {
+		t.Error(note)
+	}
+	if note := replicaNote(api.Replica{Mirror: true, Reason: "5% copied", Lag: &api.ReplicaLag{Bytes: 9}}); note != "replica; 5% copied" {
+		t.Error(note)
+	}
+	for _, inSync := range []bool{false, true} {
+		disk.Replicated = inSync
+		if line := unsyncedMirror(api.Status{Instances: []api.Instance{disk}}); strings.Contains(line, "isonomia status") == inSync {
+			t.Errorf("in sync is %v, and a deployment says %q", inSync, line)
+		}
+	}
+}
