@@ -12,19 +12,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// mirroredNotes takes a health check and the file's x-isonomia. Its image has an own volume at /data.
+// mirroredNotes takes a command and the file's x-isonomia. Its image has an own volume at /data.
 const mirroredNotes = `name: notes
 services:
   app:
     image: ./one.tar
     stop_signal: SIGKILL
-    healthcheck: {test: "%s", interval: 1s, retries: 3}
+    command: %s
+    healthcheck: {test: cat /files/seed /ready, interval: 1s}
     deploy: {update_config: {monitor: 1ms}}
     volumes: ["files:/files"]
     x-isonomia: {placement: {nodes: [n2, n3]}}
 volumes: {files: }
 x-isonomia: {%s}
 `
+
+const notesServer = `sh -c "echo > /ready; exec sleep 1d"`
 
 // notesSite is operated through the first node.
 type notesSite struct {
@@ -37,12 +40,12 @@ func startNotesSite(t *testing.T, extension string) notesSite {
 	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services
 	c.AwaitVoters(3)
 	p := notesSite{newVolumeProject(t, c.Node(0), "notes"), c}
-	deployed(t, p.up("true", extension))
+	deployed(t, p.up(notesServer, extension))
 	return p
 }
 
-func (p notesSite) up(health, extension string) Result {
-	p.write("compose.yaml", fmt.Sprintf(mirroredNotes, health, extension))
+func (p notesSite) up(command, extension string) Result {
+	p.write("compose.yaml", fmt.Sprintf(mirroredNotes, command, extension))
 	return p.node.DeployDir(p.dir)
 }
 
@@ -83,11 +86,11 @@ func (p notesSite) awaitNoMirror() {
 func TestMirrorComesAndGoes_Long(t *testing.T) {
 	p := startNotesSite(t, "")
 	p.note("", "plain")
-	if r := p.up("false", "mirror: true"); r.Code != ExitRolledBack {
+	if r := p.up("cat /missing", "mirror: true"); r.Code != ExitRolledBack {
 		t.Fatalf("a conversion whose program fails: %+v", r)
 	}
 	p.note("plain", "back")
-	deployed(t, p.up("true", "mirror: true"))
+	deployed(t, p.up(notesServer, "mirror: true"))
 	p.note("plain back", "mirrored")
 	primary, _ := p.awaitPair()
 	says(t, p.cli("gc", "--yes"), ExitDone, "are on the mirror now")
@@ -100,25 +103,39 @@ func TestMirrorComesAndGoes_Long(t *testing.T) {
 	deployed(t, p.cli("restore", "--yes"))
 	p.note("plain back mirrored", "restored")
 
-	deployed(t, p.up("true", ""))
+	deployed(t, p.up(notesServer, ""))
 	p.note("plain back mirrored restored", "")
 	p.awaitNoMirror()
 }
 
 // TestMirroredDataOutliveTheirDisk_Long goes on from snapshots twice: without the primary, and without the cluster.
 func TestMirroredDataOutliveTheirDisk_Long(t *testing.T) {
-	p := startNotesSite(t, "mirror: true, copies: 3, backups: {take_over: never}")
-	primary, _ := p.awaitPair()
+	p := startNotesSite(t, "mirror: true, copies: 3, backups: {second_copy: false}")
+	primary, replica := p.awaitPair()
 	p.note("", "saved")
 	key := addSiteRemote(t, p.node)
 	deployed(t, cli(t, p.node, "backup", "run"))
 	deployed(t, p.cli("drill", "volume-files"))
 
+	Await(t, "the copies", smokeTimeout, func() error {
+		all, err := p.node.API().Snapshots(t.Context(), p.system, "")
+		if slices.ContainsFunc(all, func(x api.Snapshot) bool { return len(x.Holders) < 3 }) {
+			return fmt.Errorf("%+v", all)
+		}
+		return err
+	})
+	replica.PowerOff()
+	awaitOutput(t, p.node, "async", "status", "--system", p.system, "--json")
 	p.prints("app", "echo late > /files/photo", "")
 	deployed(t, primary.Exec(t.Context(), "sync", "-f", dataDir+"/state/notes/mirror-disk@mirror/mount"))
 	primary.PowerOff()
+	replica.Revive()
+	awaitOutput(t, p.node, `"lost"`, "status", "--system", p.system, "--json")
 	for _, service := range []string{"volume-files", "app"} {
-		Await(t, "the take-over", smokeTimeout, func() error { return p.cli("restore", service+"@1", "--take-over", "--force", "--yes").Failure() })
+		all, err := p.node.API().Snapshots(t.Context(), p.system, service)
+		succeeded(t, err)
+		newest := fmt.Sprint(service, "@", all[0].Generation)
+		Await(t, "the take-over", smokeTimeout, func() error { return p.cli("restore", newest, "--take-over", "--force", "--yes").Failure() })
 	}
 	awaitOutput(t, p.node, "saved", "exec", "--system", p.system, "app", "--", "cat", "/files/log")
 	primary.Revive()

@@ -41,6 +41,10 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	if carrier := held.Carrier; held.Server() != "" || followsMirror {
 		return planForCarrier(s, carrier, holder, req)
 	}
+	if heir := state.Heir(s, held.Carrier); heir.HasAll() && !s.Nodes.At(heir.Node).Down { // the load would wait for its promotion
+		return p, &Refusal{Message: fmt.Sprintf("%s is down, but the mirror on %s has all writes of %s", holder.Name, s.NodeName(heir.Node), r.Service),
+			Hint: fmt.Sprintf("Go on from that: isonomia restore --take-over --system %s. A snapshot can be restored afterwards.", r.System)}
+	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
 	if s.IsLost(r.CustodyKey()) {
 		p.Present = LostAlready

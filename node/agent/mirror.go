@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -112,4 +114,9 @@ func (a *Agent) handOverMirror(ctx context.Context, s *state.State, r state.Inst
 	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: to})
+}
+
+// Shell refuses: the disk has no user of its own.
+func (mirrorModule) Shell(in activate.Instance) (runner.Command, error) {
+	return runner.Command{}, fmt.Errorf("%s is only a disk: run the command in a service that has data on it", in.Service)
 }

@@ -193,6 +193,9 @@ func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 
 func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force bool) error {
 	r, holder := d.Instance, d.Holder
+	if r.OnMirror() && slices.ContainsFunc(s.Carried(r.Carrier), func(other string) bool { return other != r.CustodyKey() }) {
+		p.warnf("%s starts only once all other data on its mirror are taken over too", r.Service)
+	}
 	lease, err := refusalAsAPI(d.Lease(s, force))
 	if err != nil {
 		return err

@@ -63,7 +63,7 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 // presentContainer returns the container of a service's state, or else of its last snapshot. A service that changed its
 // type has snapshots in several containers.
 func presentContainer(s *state.State, system, service string) string {
-	if r, err := stateInstance(s, system, service); err == nil {
+	if r, err := reconcile.StateInstance(s, system, service); err == nil {
 		return r.Container
 	}
 	var last state.Snapshot

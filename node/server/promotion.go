@@ -53,6 +53,9 @@ func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
 	if d.Heir.Unproven {
 		p.warnf("the services that use %s restart; what only other nodes have stays there, or is saved as a stray snapshot when they are back", d.Instance.Service)
 	}
+	if d.Heir.Unproven && d.Instance.IsMirror() {
+		p.warnf("a snapshot may be newer than this copy: compare isonomia snapshots with the time at which it fell behind, in isonomia events")
+	}
 }
 
 // warnOfHeir adds to the plan of a promotion how far its copy goes, and what is wrong with its node.
