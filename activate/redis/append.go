@@ -60,7 +60,7 @@ func appends(ctx context.Context, in activate.Instance, server string) error {
 // server writes the manifest last.
 func logsIn(dir string) (map[appendLog]time.Time, error) {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || statedir.Place(dir).IsAway() { // a switchover is prepared before the mirror arrives
 		return nil, nil
 	}
 	logs := map[appendLog]time.Time{}

@@ -14,7 +14,10 @@ service "web" {
   type       = "process"
   depends_on = ["db"]
   state {}
-  run { command = ["run", dep.db.path] }
+  run {
+    command = ["run"]
+    env     = { DB = dep.db.path }
+  }
 }
 `
 }
