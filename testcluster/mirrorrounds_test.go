@@ -30,8 +30,8 @@ var mirrorFaults = []mirrorFault{
 	{"power cut of the primary", (*mirrorLab).cutPrimary},
 	{"power cut of the replica", func(l *mirrorLab) { l.without(l.replica, l.replica.PowerOff) }},
 	{"power cut of both", func(l *mirrorLab) { succeeded(l.t, l.c.each([]*Node{l.primary, l.replica}, (*Node).powerOff)) }},
-	{"partition of the primary", func(l *mirrorLab) { l.without(l.primary, func() { l.c.Partition([]*Node{l.primary}) }) }},
-	{"partition of the replica", func(l *mirrorLab) { l.without(l.replica, func() { l.c.Partition([]*Node{l.replica}) }) }},
+	{"partition of the primary", func(l *mirrorLab) { l.without(l.primary, func() { l.cutOff(l.primary) }) }},
+	{"partition of the replica", func(l *mirrorLab) { l.without(l.replica, func() { l.cutOff(l.replica) }) }},
 	{"pause of the primary", func(l *mirrorLab) {
 		l.without(l.primary, l.primary.Freeze)
 		l.primary.Thaw()
@@ -66,6 +66,9 @@ func (l *mirrorLab) without(n *Node, strike func()) {
 	}
 	l.awaitAcks()
 }
+
+// cutOff separates a node of the pair from the two others.
+func (l *mirrorLab) cutOff(n *Node) { l.c.Partition([]*Node{l.c.Node(0), l.c.Node(3 - n.index)}) }
 
 // cutPrimary cuts right after an upload was answered, so that no sync by the clock comes between.
 func (l *mirrorLab) cutPrimary() {
@@ -151,7 +154,7 @@ func (l *mirrorLab) awaitOn(n *Node, condition string) {
 }
 
 func (l *mirrorLab) dieInResync(n *Node) {
-	l.without(l.replica, func() { l.c.Partition([]*Node{l.replica}) })
+	l.without(l.replica, func() { l.cutOff(l.replica) })
 	succeeded(l.t, l.browser.submit("/write/30", ""))
 	l.c.Heal()
 	l.awaitOn(l.replica, "grep -q SyncTarget /proc/drbd")
@@ -186,7 +189,7 @@ func (l *mirrorLab) shutDownHeld() {
 	if l.agentless {
 		l.primary.KillAgent()
 	}
-	l.c.Partition([]*Node{l.primary})
+	l.cutOff(l.primary)
 	l.awaitOn(l.primary, "! grep -q cs:Connected /proc/drbd")
 	began := time.Now()
 	l.primary.ShutDown()
