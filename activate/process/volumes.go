@@ -75,7 +75,7 @@ func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.U
 	if isContainer(in) {
 		shift = oci.DiskBase
 	}
-	err := cmp.Or(os.MkdirAll(beside, 0o700), os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), give(fresh, user))
+	err := cmp.Or(os.RemoveAll(fresh), os.MkdirAll(beside, 0o700), os.Mkdir(fresh, 0o755), give(fresh, user))
 	if err == nil && !v.NoSeed {
 		err = files.CopyTo(fresh, v.At, shift)
 	}

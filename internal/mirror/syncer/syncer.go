@@ -40,7 +40,8 @@ func Ensure(ctx context.Context, dataDir, system, mount string) error {
 // It must precede every unmount, even if no syncer runs.
 func Kill(dataDir, system string) error {
 	s := socket(handoff.Dir(dataDir), system)
-	return errors.Join(s.Kill(), recordOf(s).remove())
+	killErr := s.Kill() // the record goes in any case: without it, nothing is confirmed
+	return errors.Join(recordOf(s).remove(), killErr)
 }
 
 // Dial connects to the syncer of a system on this node, for Sync and Held.
