@@ -141,6 +141,9 @@ func (p *pair) switchOver() {
 	defer input.Close()
 
 	p.ok(os.WriteFile(file(p.primary, "unsynced"), []byte("unsynced"), 0o644))
+	forgotten := exec.CommandContext(p.ctx, "env", "--default-signal", "sleep", "600")
+	forgotten.Dir = p.primary.MountPoint()
+	p.ok(forgotten.Start())
 	p.twice(p.primary.Demote)
 	p.refused(os.Mkdir(file(p.primary, "late"), 0o755), unix.ENOTDIR)
 	p.primary, p.secondary = p.secondary, p.primary

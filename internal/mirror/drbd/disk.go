@@ -209,7 +209,7 @@ func (d Disk) Demote(ctx context.Context) error {
 		return err
 	}
 	// Without the lock: if the peer is lost now, only Hold lets this end.
-	if err := persist(ctx, func() error { return d.unmount(ctx, dev.slot) }); err != nil {
+	if err := d.vacate(ctx, dev.slot); err != nil {
 		return err
 	}
 	return persist(ctx, func() error { return drbdsetup(ctx, "secondary", dev.minor()) })
