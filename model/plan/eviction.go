@@ -120,8 +120,7 @@ func OldPackages(s *state.State) (all []OldPackage) {
 // isRecent reports whether an intent runs, is being deployed, or is the one that a rollback returns to.
 func isRecent(s *state.State, in *state.Intent) bool {
 	sys := s.Systems.At(in.System)
-	settled, _ := s.Intent(in.System, sys.Settled)
-	return in.Number == sys.Intent || in.Number == sys.Settled || in.Number == settled.Parent
+	return in.Number == sys.Intent || in.Number == sys.Settled || in.Number == s.RollbackIntent(in.System)
 }
 
 // ReturningPackages returns the packages that a rollback needs again, and that may have given way meanwhile.

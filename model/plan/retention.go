@@ -134,7 +134,7 @@ func neededByRollback(s *state.State, system string) map[string]bool {
 	needed := map[string]bool{}
 	sys := s.Systems.At(system)
 	settled, _ := s.Intent(system, sys.Settled)
-	parent, _ := s.Intent(system, settled.Parent)
+	parent, _ := s.Intent(system, s.RollbackIntent(system))
 	targets := []state.Intent{parent, settled}
 	if beforeFailure, kept := s.Intent(system, settled.Target); kept && settled.Kind == state.KindAuto { // see WayBack
 		targets = append(targets, beforeFailure)

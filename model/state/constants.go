@@ -95,9 +95,6 @@ const CopiesVersion = 17
 // ApplicationVersion is the first version of State in which the stores of an application stay together, and are cut at one moment.
 const ApplicationVersion = 18
 
-// MirrorVersion is the first version with mirrors.
-const MirrorVersion = 19
-
 // MaxCutStores bounds the stores that are cut together.
 const MaxCutStores = 32
 

@@ -2,6 +2,9 @@ package state
 
 import "fmt"
 
+// MirrorVersion is the first version with mirrors.
+const MirrorVersion = 19
+
 // A mirror is a disk that two nodes have. It is a carrier with one replica, so all rules of replicas hold for it. It has no
 // snapshots: the states on it keep their own, and go on from those if the disk is lost. Since Version 19.
 

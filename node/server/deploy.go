@@ -265,8 +265,7 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 		}
 		number = g.Intent
 	} else if sys.Settled == sys.Intent {
-		settled, _ := s.Intent(system, sys.Settled)
-		number = settled.Parent
+		number = s.RollbackIntent(system)
 	}
 	in, ok := s.Intent(system, number)
 	switch {

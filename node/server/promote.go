@@ -93,7 +93,7 @@ func planSwitchover(s *state.State, system string, req api.PlanRequest) (change,
 			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Name another node, or see isonomia members."}
 		}
 	}
-	return planMove(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, fmt.Sprintf("promote %s on %s", r.Service, to.Name))
+	return planMove(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, state.WhySwitchover+r.Service+" on "+to.Name)
 }
 
 func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out api.Promoted, err error) {
