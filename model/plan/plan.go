@@ -233,6 +233,8 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 				c.Reasons[0] = how // a person, or a failure of the server, may have moved it
 			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
+			} else if r.Mirrored && c.Reasons[0] == mayNotStay(s, old.Node) {
+				c.Reasons[0] = "it follows the mirror"
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
 				c.Reasons = append(c.Reasons, p.describeTimeline(s, *old, r))

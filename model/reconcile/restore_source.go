@@ -3,6 +3,8 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
+	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,7 +33,7 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		case r.IsMirror():
 			return r, NoSnapshotsOfMirror(s, system)
 		case !r.Managed:
-			return r, &Refusal{Message: service + " has no managed state", Hint: "Only the data of a service with a state block get snapshots. Add one to its model."}
+			return r, noManagedState(r)
 		case r.Obsolete:
 		case s.IsLost(r.CustodyKey()):
 			return r, noCopyLeft(r)
@@ -42,6 +44,14 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		}
 	}
 	return state.Instance{}, refusal
+}
+
+func noManagedState(r state.Instance) error {
+	hint := "Only the data of a service with a state block get snapshots. Add one to its model."
+	if volumes := slices.DeleteFunc(r.Spec.Launch.Writes(), path.IsAbs); len(volumes) > 0 {
+		hint = "Name its volumes: " + strings.Join(volumes, ", ") + "."
+	}
+	return &Refusal{Message: r.Service + " has no managed state", Hint: hint}
 }
 
 // NoSnapshotsOfMirror refuses a request that names a system's mirror for a snapshot.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -133,6 +134,9 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 	wayOut = fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At)
 	if v.Shared != "" {
 		wayOut = fmt.Sprintf("let %s mount the volume %s", service, v.Shared)
+	}
+	if inCompose, isNamedSo := strings.CutPrefix(v.Shared, "volume-"); isNamedSo {
+		wayOut += " (in a Compose file: " + inCompose + ")"
 	}
 	if v.Subpath != "" {
 		wayOut += " with the subpath " + v.Subpath
