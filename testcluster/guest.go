@@ -108,15 +108,19 @@ func (g *guest) onSwitch(argv ...string) []string {
 	return append([]string{"/usr/bin/nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", g.m.c.network.sw.pid)}, argv...)
 }
 
-// ssh returns the command line that runs argv as the guest's root.
-func (g *guest) ssh(options []string, argv ...string) []string {
+func commandLineOf(argv []string) string {
 	var words []string
 	for _, word := range argv {
 		words = append(words, shellword.Quote(word))
 	}
+	return strings.Join(words, " ")
+}
+
+// ssh returns the command line that runs argv as the guest's root.
+func (g *guest) ssh(options []string, argv ...string) []string {
 	login := []string{"ssh", "-F", os.DevNull, "-i", filepath.Join(g.dir, "key"), "-oBatchMode=yes", "-oLogLevel=error",
 		"-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=" + os.DevNull, "-oKexAlgorithms=curve25519-sha256"} // the default takes seconds to emulate
-	return g.onSwitch(slices.Concat(login, options, []string{"root@" + g.m.at().String(), strings.Join(words, " ")})...)
+	return g.onSwitch(slices.Concat(login, options, []string{"root@" + g.m.at().String(), commandLineOf(argv)})...)
 }
 
 func (g *guest) run(ctx context.Context, argv ...string) Result {
@@ -124,12 +128,18 @@ func (g *guest) run(ctx context.Context, argv ...string) Result {
 	return g.m.run(ctx, guestSpaces, argv[0], argv[1:], nil)
 }
 
+// runAsUnit takes a unit's name and a command line. A transient unit could not be made again while its keeper lives.
+const runAsUnit = `cd /run; unit=systemd/system/${0%.service}.service
+[ -e $unit ] || printf '%s\n' '[Unit]' 'After=network.target ssh.service dbus.service' \
+  '[Service]' 'ExecStart=/bin/sh /run/agent.sh' Delegate=yes KillMode=process OOMScoreAdjust=-500 >$unit
+printf 'exec env %s >/run/agent.out 2>&1\n' "$1" >agent.sh
+rm -f agent.out; mkfifo agent.out; cat agent.out &
+systemctl start --wait "$0"`
+
 // agentCommand runs an agent as a unit of systemd, and lasts as long. Meanwhile its socket is where that of any node is.
 func (g *guest) agentCommand(agent, env []string) []string {
 	forward := []string{"-oStreamLocalBindUnlink=yes", "-L", filepath.Join(g.m.disk, "api.sock") + ":" + dataDir + "/api.sock"}
-	unit := []string{"systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=" + guestUnit, "-pDelegate=yes", "-pKillMode=process", "-pOOMScoreAdjust=-500",
-		"-pAfter=network.target ssh.service dbus.service", "env"}
-	return g.ssh(forward, slices.Concat(unit, env, agent)...)
+	return g.ssh(forward, "sh", "-ec", runAsUnit, guestUnit, commandLineOf(slices.Concat(env, agent)))
 }
 
 func (g *guest) signalAgent(sig syscall.Signal) error {
