@@ -67,7 +67,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 			w.showVisitors(ctx)
 		}
 		if line := unsyncedMirror(last.Status); line != "" {
-			w.sayf("%s", w.hinted(line))
+			w.sayf("%s %s", line, w.hinted("To see its progress: isonomia status"))
 		}
 		for _, line := range w.startWarnings(last.Status, true) {
 			w.sayf("%s", line)

@@ -47,6 +47,7 @@ func TestModulesHaveTheAbilitiesOfTheirTypes(t *testing.T) {
 	all := openModules(paths(t.TempDir()), nil, nil, slog.New(slog.DiscardHandler))
 	for _, m := range all {
 		_, replicates := m.Module.(activate.Replicator)
+		replicates = replicates || m.typ == types.Mirror // the kernel does, under a loop of its own
 		_, archives := m.Module.(activate.Archiver)
 		_, carries := m.Module.(activate.Carrier)
 		typ := types.Of(m.typ)

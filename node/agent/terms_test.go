@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // The renewals that follow find the lease held, and wake nobody.
 func TestLeaseFromTheKeeperWakesTheLoop(t *testing.T) {
 	a := &Agent{host: host{boottime: keeper.Boottime}, changed: make(chan struct{}, 1)}
+	a.cfg.Replica = fixedReplica{state: new(state.State)}
 	if err := a.shareLease(t.Context(), keeper.Boottime()+time.Minute); err != nil {
 		t.Fatal(err)
 	}
