@@ -217,7 +217,7 @@ func TestMirrorRounds(t *testing.T) {
 	l.replica.ShutDown()
 }
 
-// TestMirrorPowerCut is the one real power cut of CI.
+// TestMirrorPowerCut is the shortest run with a real power cut.
 //
 //soak:powercut
 func TestMirrorPowerCut(t *testing.T) {

@@ -196,7 +196,10 @@ func (a *Agent) watchLapses(ctx context.Context) {
 			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() && meantToRun {
 				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
 			}
-			due := a.instances.othersWrite(*r) && r.Carrier == "" && !reconcile.FailsOver(s, *r) || reconcile.FailsOver(s, *r) && time.Since(over[key]) >= lapsePatience
+			due := a.instances.othersWrite(*r) && r.Carrier == ""
+			if reconcile.FailsOver(s, *r) {
+				due = time.Since(over[key]) >= lapsePatience
+			}
 			if due && a.own.runs(key) && a.own.reserve(key, reconcile.StepKill) {
 				stops.Go(func() { a.stopUnleased(ctx, s, *r) })
 			}
