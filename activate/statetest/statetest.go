@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -351,9 +352,8 @@ func SmallDisk(t *testing.T, bytes string) string {
 		testkit.Missing(t, "mount: %v: %s", err, strings.TrimSpace(string(out)))
 	}
 	t.Cleanup(func() {
-		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {
-			t.Errorf("umount: %v: %s", err, out)
-		}
+		// A child that a parallel test has just forked holds this process's open files until its exec.
+		Await(t, "the disk to be unmounted", func() error { return syscall.Unmount(dir, 0) })
 	})
 	return dir
 }

@@ -187,8 +187,8 @@ func (endless) Dump(ctx context.Context, _ activate.Instance, dir string, _ bool
 	return activate.Payload{}, err
 }
 
+// This test is not parallel. A child of another test would hold the dump open until its exec, and so delay the freeing of its room.
 func TestDumpLeavesRoom(t *testing.T) {
-	t.Parallel()
 	of := papers(t)
 	of.Module, of.Stage = endless{}, Stage(filepath.Join(statetest.SmallDisk(t, "40m"), "stage"))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
+// Like TestDumpLeavesRoom, this test is not parallel, so that a deleted file frees its room at once.
 func TestHistoryGivesWayToATestRestore(t *testing.T) {
-	t.Parallel()
 	isHere := func(context.Context, string, snapshotstore.FetchOptions) error { return nil }
 	d, of, noise := newStore(t, isHere), papers(t), make([]byte, 10<<20)
 	_, _ = rand.Read(noise)
