@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -64,7 +65,7 @@ func (c *changed) fetch(sources ...Source) error {
 }
 
 // The bytes that are sent are in proportion to the changes, be they overwritten or inserted.
-func TestDeltasAreSmall(t *testing.T) {
+func TestDeltasAreSmall_Long(t *testing.T) {
 	t.Parallel()
 	for _, insert := range []bool{false, true} {
 		c := changePages(t, 60<<20, 150, insert)
@@ -235,9 +236,11 @@ func TestDeltasResume(t *testing.T) {
 }
 
 // Any tree, whatever becomes of it, arrives whole through deltas from any older one.
+//
+//soak:random
 func TestDeltasProperty(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
+	seed := testkit.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	from, to := stateStore(t, Options{}), stateStore(t, Options{})
 	dir := t.TempDir()

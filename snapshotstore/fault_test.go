@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
 )
 
@@ -386,10 +387,11 @@ func everyPoint(t *testing.T, f func(at int) (reached bool)) {
 }
 
 // Death of the process, and of the machine, at every operation on the disk.
+//
+//soak:random
 func TestDeathAtEveryOperation_Long(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testkit.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	model := newWorkload(t)
 	everyPoint(t, func(at int) bool {

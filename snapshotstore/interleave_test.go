@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
 )
 
@@ -27,14 +28,17 @@ type lives struct {
 // Any sequence of snapshots, packages, prunes and transfers to and fro, with deltas, cut by deaths of the process and
 // of the machine at any operation on the disk: the store opens, Check accepts it, and what was acknowledged and not
 // pruned is whole.
+//
+//soak:random
 func TestInterleavingsWithCrashes(t *testing.T) {
 	t.Parallel()
 	seeds, deaths := 3, 12
 	if testing.Short() {
 		seeds, deaths = 1, 4
 	}
-	for range seeds {
-		seed := rand.Uint64()
+	first := testkit.Seed(t)
+	for round := range seeds {
+		seed := first + uint64(round)
 		base := t.TempDir()
 		l := &lives{rnd: rand.New(rand.NewPCG(seed, 7)), peer: stateStore(t, Options{}), here: t.TempDir(), there: t.TempDir(),
 			must: map[ID]bool{}, completed: map[string]int{}}

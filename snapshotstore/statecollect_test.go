@@ -7,15 +7,19 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Any sequence of snapshots, packages, collections, transfers and restarts leaves every tree that was to be kept, of
 // both kinds.
+//
+//soak:random
 func TestStateOperationsProperty(t *testing.T) {
 	t.Parallel()
-	for range 6 {
-		seed := rand.Uint64()
+	first := testkit.Seed(t)
+	for round := range 6 {
+		seed := first + uint64(round)
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		path := filepath.Join(t.TempDir(), "store")
 		opts := stateOptions(Options{Grace: -1, packTarget: 200_000})

@@ -326,14 +326,17 @@ func mutate(t testing.TB, dir string, rnd *rand.Rand) {
 
 // Whatever changed between snapshots, a warm copy brought from one to the next is the next, and the scan cache never
 // hides a change.
-func TestStateChainProperty(t *testing.T) {
+//
+//soak:random
+func TestStateChainProperty_Long(t *testing.T) {
 	t.Parallel()
 	rounds := 12
 	if testing.Short() {
 		rounds = 3
 	}
-	for range rounds {
-		seed := rand.Uint64()
+	first := testkit.Seed(t)
+	for round := range rounds {
+		seed := first + uint64(round)
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		s := stateStore(t, Options{packTarget: 1 << 20})
 		dir, dest := t.TempDir(), filepath.Join(outDir(t), "out")

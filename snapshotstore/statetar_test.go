@@ -255,11 +255,14 @@ func TestDiffState(t *testing.T) {
 }
 
 // Diff agrees with what a plain comparison of two lists says.
+//
+//soak:random
 func TestDiffStateProperty(t *testing.T) {
 	t.Parallel()
 	s := stateStore(t, Options{})
-	for range 20 {
-		seed := rand.Uint64()
+	first := testkit.Seed(t)
+	for round := range 20 {
+		seed := first + uint64(round)
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		dir := t.TempDir()
 		mutate(t, dir, rnd)

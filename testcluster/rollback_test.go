@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -110,11 +111,14 @@ func TestRollbackKeepsState_Long(t *testing.T) {
 
 // TestRollbackWithStateThroughDeath_Long: the leader, the node with the data, or the one that they go to dies at a moment of the
 // way back.
+//
+//soak:kills
 func TestRollbackWithStateThroughDeath_Long(t *testing.T) {
 	c, w, before := upgraded(t, true) // from n3 back to n2
 	deployed(t, cli(t, c.Node(0), "rollback", "--with-state", "--yes", "--no-wait"))
-	after := rand.N(900 * time.Millisecond)
-	victim := c.Node(rand.N(3))
+	random := rand.New(rand.NewPCG(testkit.Seed(t), 0))
+	after := time.Duration(random.Int64N(int64(900 * time.Millisecond)))
+	victim := c.Node(random.IntN(3))
 	t.Logf("%s loses its power after %v", victim.Name, after)
 	select {
 	case <-time.After(after): // when, not whether: the way back takes about that long

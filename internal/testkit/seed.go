@@ -2,20 +2,25 @@ package testkit
 
 import (
 	"cmp"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
 )
 
-// Seed returns $ISONOMIA_TEST_SEED, or else a random seed. It logs how to repeat the run.
+const seedEnv = "ISONOMIA_TEST_SEED"
+
+// Seed returns 1, so that each run of CI draws the same cases. $ISONOMIA_TEST_SEED chooses another number, or with
+// "random", as in the soak, a new one for each call. Seed logs how to repeat the run.
 func Seed(t testing.TB) uint64 {
 	t.Helper()
-	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("ISONOMIA_TEST_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
-	if err != nil {
-		t.Fatalf("ISONOMIA_TEST_SEED: %v", err)
+	text := cmp.Or(os.Getenv(seedEnv), "1")
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if text == "random" {
+		seed = uint64(rand.Uint32())
+	} else if err != nil {
+		t.Fatalf("%s=%s: want a number, or random", seedEnv, text)
 	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	t.Logf("%s=%d", seedEnv, seed)
 	return seed
 }
