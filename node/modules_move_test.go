@@ -65,8 +65,8 @@ distribution {
 }
 `
 
-// TestModulesMove writes into states of each type, and finds it on the next node.
-func TestModulesMove(t *testing.T) {
+// TestModulesMove_Long writes into states of each type, and finds it on the next node.
+func TestModulesMove_Long(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"git", "svn", "svnadmin", "redis-server"} {
 		if _, err := exec.LookPath(program); err != nil {

@@ -28,7 +28,7 @@ func hasTree(t *testing.T, n *Node, tree string) bool {
 }
 
 // The package of the generation before is still laid out, and a rollback runs it.
-func TestRollbackToAPackage(t *testing.T) {
+func TestRollbackToAPackage_Long(t *testing.T) {
 	defer noLeak(t)()
 	n := startNode(t, "n1", nil)
 	defer n.stop()

@@ -48,7 +48,7 @@ func TestSharedPortIsOpenWhenTheDeploymentEnds(t *testing.T) {
 	}
 }
 
-func TestSharedPort(t *testing.T) {
+func TestSharedPort_Long(t *testing.T) {
 	defer noLeak(t)()
 	n1 := startNode(t, "n1", nil)
 	n2, n3 := startNode(t, "n2", n1), startNode(t, "n3", n1)

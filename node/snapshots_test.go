@@ -30,7 +30,7 @@ service "notes" {
 	}
 }
 
-func TestSnapshotWaitsForAScheduledOne(t *testing.T) {
+func TestSnapshotWaitsForAScheduledOne_Long(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)
 	stopping := filepath.Join(n.cfg.Dir, "state/default/notes/stopping")

@@ -678,10 +678,10 @@ func TestCloseEndsFeeds(t *testing.T) {
 	}
 }
 
-// TestManyFollowers has them all in this process, and prints what they cost while nothing happens.
+// TestManyFollowers_Long has them all in this process, and prints what they cost while nothing happens.
 //
 //soak:raft
-func TestManyFollowers(t *testing.T) {
+func TestManyFollowers_Long(t *testing.T) {
 	n := soak.Pick(60, 100, 200)
 	c := grown(t, 9, nil)
 	alone := idleCPU()

@@ -378,10 +378,10 @@ func simulateMirror(t *testing.T, seed uint64) *sim {
 	return s
 }
 
-// TestSimulatedMirrors takes a mirror through single and double faults, switchovers and storms. No lease stops a former primary.
+// TestSimulatedMirrors_Long takes a mirror through single and double faults, switchovers and storms. No lease stops a former primary.
 //
 //soak:promotions
-func TestSimulatedMirrors(t *testing.T) {
+func TestSimulatedMirrors_Long(t *testing.T) {
 	hasOneThread(t)
 	t.Parallel()
 	promotions, switchovers := 0, 0
@@ -454,10 +454,10 @@ func (s *sim) simulateConversion() (stayed bool) {
 	return stayed
 }
 
-// TestSimulatedMirrorConversions requires that no fault leaves a site down while its data move onto a mirror or off it.
+// TestSimulatedMirrorConversions_Long requires that no fault leaves a site down while its data move onto a mirror or off it.
 //
 //soak:promotions
-func TestSimulatedMirrorConversions(t *testing.T) {
+func TestSimulatedMirrorConversions_Long(t *testing.T) {
 	hasOneThread(t)
 	t.Parallel()
 	stays := 0

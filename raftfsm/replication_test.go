@@ -320,11 +320,11 @@ func simulateReplicas(t *testing.T, seed uint64) *sim {
 	return s
 }
 
-// TestSimulatedPromotions takes a replicated server through failovers, second failures, switchovers and storms. No lease stops
+// TestSimulatedPromotions_Long takes a replicated server through failovers, second failures, switchovers and storms. No lease stops
 // a former primary, so only the gates keep it from acknowledging.
 //
 //soak:promotions
-func TestSimulatedPromotions(t *testing.T) {
+func TestSimulatedPromotions_Long(t *testing.T) {
 	hasOneThread(t)
 	t.Parallel()
 	promotions, switchovers := 0, 0

@@ -1087,9 +1087,9 @@ func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 	}
 }
 
-// TestSimulationRepeats runs seeds twice. A difference means that something besides State and the question had an
+// TestSimulationRepeats_Long runs seeds twice. A difference means that something besides State and the question had an
 // influence, such as the order of a map: two leaders would decide differently.
-func TestSimulationRepeats(t *testing.T) {
+func TestSimulationRepeats_Long(t *testing.T) {
 	hasOneThread(t)
 	t.Parallel()
 	for seed := range uint64(4) {

@@ -30,7 +30,6 @@ func TestServer(t *testing.T) {
 	t.Parallel()
 	d := start(t)
 	t.Run("group", func(t *testing.T) {
-		t.Run("conformance", func(t *testing.T) { t.Parallel(); conformance(t, d) })
 		t.Run("stop", func(t *testing.T) { t.Parallel(); stopEndsSessions(t, d) })
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, d) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, d) })
@@ -46,6 +45,12 @@ func TestServer(t *testing.T) {
 	twoAgents(t, d)
 	largeValue(t, d)
 	crash(t, d)
+}
+
+//soak:mysql
+func TestConformance_Long(t *testing.T) {
+	t.Parallel()
+	conformance(t, start(t))
 }
 
 // TestServer_Long runs the matrices of faults, rights and bad data on one server.

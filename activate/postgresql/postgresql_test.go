@@ -30,7 +30,6 @@ func TestServer(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	t.Run("group", func(t *testing.T) {
-		t.Run("conformance", func(t *testing.T) { t.Parallel(); conformance(t, c) })
 		t.Run("stop", func(t *testing.T) { t.Parallel(); stopEndsSessions(t, c) })
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, c) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, c) })
@@ -46,6 +45,12 @@ func TestServer(t *testing.T) {
 		t.Run("creation", func(t *testing.T) { t.Parallel(); creationDeleted(t, c) })
 	})
 	crash(t, c)
+}
+
+//soak:postgresql
+func TestConformance_Long(t *testing.T) {
+	t.Parallel()
+	conformance(t, start(t))
 }
 
 // TestServer_Long runs the matrices of faults, rights and bad data on one server.
