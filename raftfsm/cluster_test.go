@@ -327,6 +327,6 @@ var underRaceDetector bool
 func hasOneThread(t testing.TB) {
 	t.Helper()
 	if underRaceDetector {
-		t.Skip("has one thread")
+		t.Skip("it has one thread, so the race detector would find nothing")
 	}
 }

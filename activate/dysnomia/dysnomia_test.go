@@ -295,7 +295,7 @@ func TestWildModules(t *testing.T) {
 func TestDysnomiasOwn(t *testing.T) {
 	dir := os.Getenv("DYSNOMIA_MODULES")
 	if dir == "" {
-		t.Skip("DYSNOMIA_MODULES is not set")
+		t.Skip("it needs the modules of Dysnomia: make dysnomia DYSNOMIA_MODULES=DIR")
 	}
 	t.Setenv("DYSNOMIA_MODULES_PATH", dir)
 	for module, tc := range map[string]struct {

@@ -40,7 +40,7 @@ func write(t *testing.T, dir string, files map[string]string) {
 // TestInside: units start, are seen, die and start anew; their sockets and timers lead; what fails leaves nothing; somebody's units are left alone.
 func TestInside(t *testing.T) {
 	if os.Getenv("INSIDE") == "" {
-		t.Skip("TestSystemd runs it")
+		t.Skip("TestSystemd runs it under a private systemd")
 	}
 	dir, ctx := t.TempDir(), t.Context()
 	m := New(filepath.Join(dir, "marks"))

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+)
+
+const (
+	listedTimes    = 15
+	longestMessage = 300 // characters
+)
+
+// printSummary repeats the name of each failure, because a failed cluster has printed hundreds of lines before.
+func printSummary(out io.Writer, results []*result) {
+	count := map[action]int{}
+	skips := map[string]int{} // by reason
+	var failures []*result
+	for _, r := range results {
+		switch {
+		case r.test == "":
+			if r.outcome == failed && !hasFailedTest(results, r.pkg) {
+				failures = append(failures, r)
+			}
+		case isFailure(r):
+			failures = append(failures, r)
+		case r.outcome == skipped:
+			skips[cmp.Or(r.message, "no reason was given")]++
+		}
+		if r.test != "" {
+			count[r.outcome]++
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(skips)) {
+		fmt.Fprintf(out, "%4d skipped: %.*s\n", skips[reason], longestMessage, reason)
+	}
+	for _, r := range failures {
+		fmt.Fprintln(out, "FAIL", r.name())
+		if r.outcome == unfinished {
+			fmt.Fprintln(out, "    it was still running when its package ended")
+		} else if r.message != "" {
+			fmt.Fprintf(out, "    %s: %.*s\n", r.place, longestMessage, r.message)
+		}
+	}
+	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", count[passed], len(failures), count[skipped])
+}
+
+func isFailure(r *result) bool { return r.outcome == failed || r.outcome == unfinished }
+
+func hasFailedTest(results []*result, pkg string) bool {
+	return slices.ContainsFunc(results, func(r *result) bool { return r.pkg == pkg && r.test != "" && isFailure(r) })
+}
+
+func printTimes(out io.Writer, results []*result) {
+	tests := slices.DeleteFunc(slices.Clone(results), func(r *result) bool { return r.test == "" })
+	printLargest(out, "Slowest tests, in seconds", tests, func(r *result) float64 { return r.seconds })
+	printLargest(out, "Heaviest clusters, in seconds of processor time", tests, func(r *result) float64 { return r.processorSeconds })
+}
+
+func printLargest(out io.Writer, title string, tests []*result, seconds func(*result) float64) {
+	slices.SortStableFunc(tests, func(a, b *result) int { return cmp.Compare(seconds(b), seconds(a)) })
+	for i, r := range tests[:min(len(tests), listedTimes)] {
+		if seconds(r) == 0 {
+			return
+		}
+		if i == 0 {
+			fmt.Fprintln(out, "===", title)
+		}
+		fmt.Fprintf(out, "%6.1f %s\n", seconds(r), r.name())
+	}
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// An action is a kind of event of go test -json.
+type action string
+
+const (
+	started action = "run"
+	passed  action = "pass"
+	failed  action = "fail"
+	skipped action = "skip"
+	output  action = "output"
+
+	unfinished action = "" // the outcome of a test that did not end, as after a timeout
+)
+
+type event struct {
+	Action  action
+	Package string
+	Test    string
+	Output  string
+	Elapsed float64
+}
+
+// A result tells how a test or a subtest ended. Without the name of a test, it is about a whole package.
+type result struct {
+	pkg, test        string
+	outcome          action
+	seconds          float64
+	processorSeconds float64 // of its clusters
+	place, message   string  // of the last thing that it logged
+}
+
+func (r *result) name() string { return strings.TrimSpace(r.pkg + " " + r.test) }
+
+const modulePrefix = "github.com/isonomia-mesh/isonomia/"
+
+var (
+	logged        = regexp.MustCompile(`^ +(\w+\.go:\d+): (.*)`)
+	processorTime = regexp.MustCompile(`^processor time: ([0-9.]+) s`)
+	// A cluster logs these after its test has ended, so they say nothing about why it ended.
+	clusterReport = regexp.MustCompile(`^(=== |processor time|what happened)`)
+)
+
+// readResults returns the results in the order in which the tests began.
+func readResults(events io.Reader) ([]*result, error) {
+	var all []*result
+	running := map[[2]string]*result{}
+	for decoder := json.NewDecoder(events); decoder.More(); {
+		var e event
+		if err := decoder.Decode(&e); err != nil {
+			return nil, fmt.Errorf("read the events of go test: %w", err)
+		}
+		if e.Package == "" { // output of the compiler; the package then fails
+			continue
+		}
+		key := [2]string{e.Package, e.Test}
+		r := running[key]
+		if r == nil || e.Action == started { // with -count, a test runs several times
+			r = &result{pkg: strings.TrimPrefix(e.Package, modulePrefix), test: e.Test}
+			running[key] = r
+			all = append(all, r)
+		}
+		switch e.Action {
+		case output:
+			r.read(e.Output)
+		case passed, failed, skipped:
+			r.outcome = e.Action
+			r.seconds = e.Elapsed
+		}
+	}
+	return all, nil
+}
+
+func (r *result) read(line string) {
+	match := logged.FindStringSubmatch(line)
+	if match == nil {
+		return
+	}
+	if used := processorTime.FindStringSubmatch(match[2]); used != nil {
+		seconds, _ := strconv.ParseFloat(used[1], 64) // the pattern admits only digits and points
+		r.processorSeconds += seconds
+	}
+	if !clusterReport.MatchString(match[2]) {
+		r.place = match[1]
+		r.message = match[2]
+	}
+}
