@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // awaitEntrance waits until a balancer's check of a node gets a status.
@@ -23,8 +25,11 @@ func awaitEntrance(t *testing.T, n *Node, want int) {
 	})
 }
 
-// TestSlowRequests_Long has requests in progress at each stop and death.
-func TestSlowRequests_Long(t *testing.T) {
+// TestSlowRequests has requests in progress at each stop and death.
+//
+//soak:timing
+func TestSlowRequests(t *testing.T) {
+	soak.Only(t)
 	c := real(t, 3)
 	ca, n := useACME(t, c, loadHost), c.Node(0)
 	const update = "  update { steady = \"500ms\" }\n"

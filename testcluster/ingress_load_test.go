@@ -209,8 +209,11 @@ func (l *siteLoad) rolledBack(r Result) {
 	}
 }
 
-// TestIngressLosesNoRequest_Long publishes a service with two instances, and one with state, which must stop before its successor starts.
-func TestIngressLosesNoRequest_Long(t *testing.T) {
+// TestIngressLosesNoRequest publishes a service with two instances, and one with state, which must stop before its successor starts.
+//
+//soak:timing
+func TestIngressLosesNoRequest(t *testing.T) {
+	soak.Only(t)
 	c := real(t, 3)
 	ca, n := useACME(t, c, loadHost), c.Node(0)
 	const update = "  update { steady = \"500ms\" }\n"
@@ -264,7 +267,7 @@ func TestNobodyNoticesAShutdown(t *testing.T) {
 	})
 }
 
-// TestNobodyNoticesInTheShop is TestIngressLosesNoRequest_Long for examples/shop, with a full minute without agents.
+// TestNobodyNoticesInTheShop is TestIngressLosesNoRequest for examples/shop, with a full minute without agents.
 //
 //soak:visitors
 func TestNobodyNoticesInTheShop(t *testing.T) {

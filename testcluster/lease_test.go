@@ -68,7 +68,10 @@ func copied(t *testing.T, c *Cluster, from *Node) (w *writer, state string) {
 }
 
 // A service with a lease starts, and keeps its process, though each commit takes 0.4 s or more.
-func TestLeaseOnSlowDisks_Long(t *testing.T) {
+//
+//soak:timing
+func TestLeaseOnSlowDisks(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())
@@ -93,7 +96,10 @@ func TestLeaseOnSlowDisks_Long(t *testing.T) {
 }
 
 // A vote is twelve syncs on two servers. They elect a leader though those take longer than the usual election timeout.
-func TestElectionOnSlowDisks_Long(t *testing.T) {
+//
+//soak:timing
+func TestElectionOnSlowDisks(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())
@@ -160,6 +166,8 @@ func TestTakeOver(t *testing.T) {
 }
 
 // TestCutOffHolderStops_Long: a node that is cut off ends what is exclusive before another starts it, and nothing else.
+//
+//ci:core
 func TestCutOffHolderStops_Long(t *testing.T) {
 	c := real(t, 3)
 	leader := c.WaitLeader()

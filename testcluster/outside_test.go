@@ -20,11 +20,12 @@ import (
 // outsideRoundsEnv limits the rounds to those whose names match it.
 const outsideRoundsEnv = "ISONOMIA_SITE_ROUNDS"
 
-// TestFromOutside_Long names its rounds, so that a new row of a table does not change them. It runs before the parallel tests,
+// TestFromOutside names its rounds, so that a new row of a table does not change them. It runs before the parallel tests,
 // because it holds every visit and every look at the status against the cluster.
 //
 //soak:site
-func TestFromOutside_Long(t *testing.T) {
+func TestFromOutside(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	const seed = 1
 	for hosts, plans := range map[int][]roundPlan{

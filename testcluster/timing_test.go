@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -49,8 +50,11 @@ func TestTimingSetting_Long(t *testing.T) {
 	}
 }
 
-// TestAcrossContinents_Long forms a cluster over a slow and lossy network, deploys to it, and kills its leader.
-func TestAcrossContinents_Long(t *testing.T) {
+// TestAcrossContinents forms a cluster over a slow and lossy network, deploys to it, and kills its leader.
+//
+//soak:timing
+func TestAcrossContinents(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	t.Parallel()
 	c := New(t, 3)

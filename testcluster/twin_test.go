@@ -24,15 +24,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
-// TestTwins_Long runs services under Isonomia, and their twins on the same hosts under a restart loop. Whatever fault
+// TestTwins runs services under Isonomia, and their twins on the same hosts under a restart loop. Whatever fault
 // hits the hosts, no service may do worse than its twin.
 //
 //soak:twins
-func TestTwins_Long(t *testing.T) {
+func TestTwins(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	needs(t, "/usr/lib/postgresql/*/bin/initdb", "/usr/bin/redis-server", "/usr/bin/setpriv", tunDevice)
 	t.Parallel()
-	seed, usual := testkit.Seed(t), soak.Length(t, time.Minute, time.Minute, 22*time.Minute)
+	seed, usual := testkit.Seed(t), soak.Length(t, 0, time.Minute, 22*time.Minute)
 	length, lengthErr := time.ParseDuration(cmp.Or(os.Getenv("ISONOMIA_TWINS_FOR"), usual.String()))
 	wanted, wantedErr := regexp.Compile(os.Getenv("ISONOMIA_TWINS_FAULTS"))
 	if err := errors.Join(lengthErr, wantedErr); err != nil {
@@ -40,8 +41,7 @@ func TestTwins_Long(t *testing.T) {
 	}
 	// The clusters mostly wait, so they run at once and share one place among the parallel tests.
 	var clusters sync.WaitGroup
-	sizes := []int{1, 2, 3, 5}
-	for _, hosts := range soak.Pick([]int{1, 3}, sizes, sizes) {
+	for _, hosts := range []int{1, 2, 3, 5} {
 		faults := slices.DeleteFunc(slices.Clone(twinFaults), func(f twinFault) bool { return f.hosts > hosts || !wanted.MatchString(f.name) })
 		clusters.Go(func() {
 			t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {

@@ -137,11 +137,12 @@ func (v *visited) event(kind, version string) {
 	})
 }
 
-// TestNobodyNoticesADeploy_Long: who uses a service sees no request fail, whatever is deployed. Each change is one of a system of its own.
-// It tries a good version, a bad one and a service with state; with ISONOMIA_SOAK every change.
+// TestNobodyNoticesADeploy: who uses a service sees no request fail, whatever is deployed. Each change is one of a system of its own.
+// A good version, a bad one and a service with state are tried one after the other, and then all other changes at once.
 //
 //soak:visitors
-func TestNobodyNoticesADeploy_Long(t *testing.T) {
+func TestNobodyNoticesADeploy(t *testing.T) {
+	soak.Only(t)
 	on := func(s Service, nodes ...string) Model {
 		s.Pin, s.Extra, s.Run = nodes, s.Extra+quick, "    start_deadline = \"3s\"\n"
 		return Model{Services: []Service{s}}
@@ -189,7 +190,6 @@ func TestNobodyNoticesADeploy_Long(t *testing.T) {
 		for i, ch := range changes {
 			t.Run(names[i], func(t *testing.T) {
 				if !slices.Contains([]string{"good", "ends", "keeps"}, names[i]) {
-					soak.Only(t)
 					t.Parallel()
 				}
 				v := visit(t, c.Node(0), ch.first)

@@ -33,7 +33,7 @@ func Pick[T any](usual, quick, full T) T {
 // On reports whether this is a soak, quick or full.
 func On() bool { return Pick(false, true, true) }
 
-// Only skips a test outside the soak. It is not for tests that guard against a loss of data.
+// Only skips a test outside the soak. It is for tests that judge timing, or that are too long for a share of CI.
 func Only(t testing.TB) {
 	t.Helper()
 	if !On() {
