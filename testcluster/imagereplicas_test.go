@@ -190,9 +190,18 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 }
 
 // After the upgrade the release's replica is promoted, its chain is replayed, and its data become a volume.
+//
+//ci:core
+//ci:releases
+//soak:releases
 func TestImageWithReplicasOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	c := released(t, release.Fourth, WithoutInvariants()) // they ask test services
+	t.Parallel()
+	release.EachSince(t, release.Fourth, imageWithReplicasOfARelease)
+}
+
+func imageWithReplicasOfARelease(t *testing.T, r release.Release) {
+	c := released(t, r, WithoutInvariants()) // they ask test services
 	p := newShopWithDatabase(t, c.Node(0))
 	deployed(t, p.with(withReplica, ""))
 	p.awaitPair("")

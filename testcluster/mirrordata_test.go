@@ -37,7 +37,10 @@ type notesSite struct {
 
 func startNotesSite(t *testing.T, extension string) notesSite {
 	needs(t, "/usr/*bin/runc", "/usr/*bin/mkfs.xfs")
-	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services
+	return deployNotes(t, real(t, 3, WithFakeDRBD(), WithoutInvariants()), extension) // they ask test services
+}
+
+func deployNotes(t *testing.T, c *Cluster, extension string) notesSite {
 	c.AwaitVoters(3)
 	p := notesSite{newVolumeProject(t, c.Node(0), "notes"), c}
 	deployed(t, p.up(notesServer, extension))

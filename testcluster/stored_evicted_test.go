@@ -11,10 +11,19 @@ import (
 )
 
 // The remote has the only copy of the snapshots that the release has evicted.
+//
+//ci:core
+//ci:releases
+//soak:releases
 func TestEvictedSnapshotsOfARelease_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	n := Start(t, 1, WithDisk(smallDisk), WithAgent(release.Fourth.Program(t))).Node(0)
+	release.EachSince(t, release.Fourth, evictedSnapshotsOfARelease)
+}
+
+func evictedSnapshotsOfARelease(t *testing.T, r release.Release) {
+	t.Parallel()
+	n := Start(t, 1, WithDisk(smallDisk), WithAgent(r.Program(t))).Node(0)
 	s, taken := startPhotoHistory(t, n, 4)
 	n.KillAgent()
 	ballast := fillUpTo(t, n, smallDisk/8)

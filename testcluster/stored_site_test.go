@@ -44,12 +44,14 @@ type moment struct {
 
 // TestSiteOfARelease_Long upgrades a site node by node, while no request to its ingress may fail. Then it uses all that the
 // release has stored.
+//
+//ci:core
+//ci:releases
+//soak:releases
 func TestSiteOfARelease_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	t.Parallel()
-	for _, r := range []release.Release{release.Third, release.Fourth} {
-		t.Run(string(r), func(t *testing.T) { siteOfARelease(t, r) })
-	}
+	release.EachSince(t, release.Third, siteOfARelease)
 }
 
 func siteOfARelease(t *testing.T, r release.Release) {

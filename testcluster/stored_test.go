@@ -214,11 +214,13 @@ func stillRecorded(t *testing.T, n *Node, before []string) {
 // TestDataOfARelease_Long: data, snapshots, archives and history of each release are whole after each kind of upgrade.
 // Without ISONOMIA_SOAK, each release gets one kind.
 //
+//ci:core
+//ci:releases
 //soak:releases
 func TestDataOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb", "/usr/sbin/mariadbd", "/usr/bin/mariadb-dump", "/usr/bin/redis-server", "/usr/bin/svn", "/usr/bin/git", "/usr/bin/sqlite3")
 	t.Parallel()
-	for _, r := range release.All() {
+	for _, r := range release.Selected() {
 		t.Run(string(r)+"/cold", func(t *testing.T) {
 			if r == release.Latest {
 				soak.Only(t)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // digest names what a node would deploy.
@@ -178,6 +179,8 @@ distribution {
 }
 
 // TestRollingUpgrade_Long starts from the first release, whose keeper cannot be replaced in place, and which reads 1.0 as "1".
+//
+//ci:releases
 func TestRollingUpgrade_Long(t *testing.T) {
 	c := released(t, release.First)
 	n := c.Node(0)
@@ -222,10 +225,12 @@ func TestRollingUpgrade_Long(t *testing.T) {
 
 // TestDeployDuringAnUpgrade_Long: while releases are mixed, they agree on plans and can read each other's log entries.
 //
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestDeployDuringAnUpgrade_Long(t *testing.T) {
 	t.Parallel()
-	for _, r := range release.Live() {
+	for _, r := range release.Selected() {
 		t.Run(string(r), func(t *testing.T) {
 			c, version := released(t, r), 0
 			upgradeRolling(t, c, func(upgraded *Node) {
@@ -247,9 +252,13 @@ service "site" {
 }
 
 // TestCheckpointOfARelease_Long has recover write the checkpoint, which otherwise takes thousands of log entries.
+//
+//ci:core
+//ci:releases
+//soak:releases
 func TestCheckpointOfARelease_Long(t *testing.T) {
 	t.Parallel()
-	for _, r := range release.All() {
+	for _, r := range release.Selected() {
 		t.Run(string(r), func(t *testing.T) {
 			c := released(t, r)
 			n := c.Node(0)
@@ -278,8 +287,11 @@ distribution {
 	}
 }
 
-// TestNobodyNoticesAnUpgrade_Long: under load no request fails and no process ends, and later updates go unnoticed, too.
-func TestNobodyNoticesAnUpgrade_Long(t *testing.T) {
+// TestNobodyNoticesAnUpgrade: under load no request fails and no process ends, and later updates go unnoticed, too.
+//
+//soak:timing
+func TestNobodyNoticesAnUpgrade(t *testing.T) {
+	soak.Only(t)
 	c := released(t, release.Latest, WithSystems("web"))
 	web := visit(t, c.Node(0), Model{Services: []Service{{Name: "web", DependsOn: []string{"db"}, Pin: []string{"n2"}, Extra: quick},
 		{Name: "db", Exclusive: true, Pin: []string{"n3"}, Extra: quick}}})

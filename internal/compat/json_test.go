@@ -55,6 +55,8 @@ func fieldsOf(path string, typ types.Type, outer ...types.Type) (fields []string
 	}
 }
 
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestJSONOfTheAPI_Long(t *testing.T) {
 	t.Parallel()
@@ -124,6 +126,8 @@ func fieldsOfValue(info *types.Info, value ast.Expr) (fields []string) {
 // TestJSONOfTheCommandLine_Long looks for each document of the release among the present ones: they have no names.
 // TestScriptOfARelease_Long sees which command prints which.
 //
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestJSONOfTheCommandLine_Long(t *testing.T) {
 	t.Parallel()

@@ -96,6 +96,8 @@ func TestOnlyMoved(t *testing.T) {
 	}
 }
 
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestGoNames_Long(t *testing.T) {
 	t.Parallel()
@@ -105,7 +107,7 @@ func TestGoNames_Long(t *testing.T) {
 		except  []string
 	}
 	var promises []promise
-	if slices.Contains(release.Live(), release.First) { // the releases contradict each other there
+	if slices.Contains(release.Selected(), release.First) { // the releases contradict each other there
 		promises = append(promises, promise{release.First, "./node/api", []string{"./node/api.(*Client).Check"}})
 	}
 	for _, r := range keptWhole {

@@ -21,10 +21,12 @@ import (
 // TestScriptOfARelease_Long plays the command lines of testdata/script with a release alone. Against a present agent,
 // the old command and the present one must end with the same codes, and print at least the same JSON fields.
 //
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestScriptOfARelease_Long(t *testing.T) {
 	t.Parallel()
-	for _, r := range release.Live() {
+	for _, r := range release.Selected() {
 		t.Run(string(r), func(t *testing.T) {
 			t.Parallel()
 			old, current := r.Program(t), testcluster.Build(t)
@@ -65,7 +67,7 @@ func script(t *testing.T, r release.Release) (steps []step) {
 // isFor reads the first column of the script.
 func isFor(r release.Release, column string) bool {
 	if since, andLater := strings.CutSuffix(column, "+"); andLater {
-		return slices.Index(release.All(), r) >= slices.Index(release.All(), release.Release(since))
+		return !r.IsBefore(release.Release(since))
 	}
 	return column == "all" || column == string(r)
 }

@@ -19,7 +19,7 @@ const (
 )
 
 // keptWhole are the releases whose whole interface is kept. The second contradicts the first in places.
-var keptWhole = slices.DeleteFunc(release.Live(), func(r release.Release) bool { return r == release.First })
+var keptWhole = slices.DeleteFunc(release.Selected(), func(r release.Release) bool { return r == release.First })
 
 // run returns the output of a command that must succeed.
 func run(t *testing.T, dir string, env []string, command ...string) string {
@@ -52,6 +52,8 @@ func surface(t *testing.T, tree string) []string {
 	return strings.Split(run(t, tree, nil, "go", "run", "-trimpath", "-overlay", overlay, "."), "\n")
 }
 
+//ci:share-9
+//ci:releases
 //soak:releases
 func TestCommandsFlagsAndRoutes_Long(t *testing.T) {
 	t.Parallel()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,15 +27,36 @@ const (
 	Second Release = "85000fe"
 	Third  Release = "a471ed3"
 	Fourth Release = "da9688d"
-	Latest         = Fourth
+	Fifth  Release = "1cc8dc8"
+	Latest         = Fifth
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second, Third, Fourth} }
+func All() []Release { return []Release{First, Second, Third, Fourth, Fifth} }
 
-// Live returns the releases against which interfaces and mixed clusters are tested. Outside the soak that is the latest,
-// which has passed the same tests against those before it. Stored data are always tested for All.
-func Live() []Release { return soak.Pick([]Release{Latest}, All(), All()) }
+// Selected returns the releases against which compatibility is tested. That is the latest, which has passed the same tests
+// against those before it. In the soak, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all of them.
+func Selected() []Release {
+	if soak.On() || os.Getenv("ISONOMIA_TEST_RELEASES") == "all" {
+		return All()
+	}
+	return []Release{Latest}
+}
+
+// EachSince runs a subtest for each selected release that is not older than first.
+func EachSince(t *testing.T, first Release, test func(*testing.T, Release)) {
+	t.Helper()
+	for _, r := range Selected() {
+		if !r.IsBefore(first) {
+			t.Run(string(r), func(t *testing.T) { test(t, r) })
+		}
+	}
+}
+
+// IsBefore reports whether r is older than another release.
+func (r Release) IsBefore(other Release) bool {
+	return slices.Index(All(), r) < slices.Index(All(), other)
+}
 
 // Source returns the directory of the release's source tree. Tests share it, and must not change it.
 func (r Release) Source(t testing.TB) string {

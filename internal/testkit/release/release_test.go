@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+//ci:releases
 func TestReleasesUseTheApprovedRaft_Long(t *testing.T) {
 	for _, r := range All() {
 		modules, err := run(r.Source(t), "go", "list", "-deps", "-f", "{{.Module}}", "./...")
