@@ -14,6 +14,7 @@ BIN := bin/isonomia
 INSTALL := internal/testkit/install
 GOTEST := internal/testkit/gotest
 SOAK := internal/testkit/soak/run
+CI_RUN := internal/testkit/ci/run
 DASHBOARD := internal/dashboard
 export PATH := $(shell $(INSTALL) --path):$(PATH)
 export TESTFLAGS
@@ -21,9 +22,11 @@ export TESTFLAGS
 export SERVERS_DIR ?= /opt/isonomia-test-servers
 export ISONOMIA_TEST_S3_SERVERS ?= $(SERVERS_DIR)/s3
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
-build dist check test test-long lint race-quick soak-quick: export GOGC ?= 300
+build dist check test test-long lint race-node race-libraries soak-quick ci: export GOGC ?= 300
+ci-%: export GOGC ?= 300
 # Property tests draw the same cases in each run of these targets. RAPID_SEED=0 draws new ones.
-test test-long race-quick: export RAPID_SEED ?= 1
+test test-long race-node race-libraries ci: export RAPID_SEED ?= 1
+ci-%: export RAPID_SEED ?= 1
 
 # A line that only sets a variable does not count: make would not look for that target's pattern rule, and do nothing.
 .PHONY: $(shell awk -F: '/^[a-z0-9-]+:/ && $$2 !~ /^ [A-Z]+ $$/ {print $$1}' Makefile)
@@ -60,23 +63,20 @@ dist-check: dist ## a quicker make dist into bin/, and a check of each file
 	@$(INSTALL) packages
 	internal/packaging/check $(VERSION) $(DIST) $(TARGETS)
 
-# Clusters leave a tenth of the processors idle. The targets that only compute use that, at the lowest priority.
-# Emulated machines need all of them.
-# Other platforms are only type-checked, by test-long.
-ci: ## what CI runs, with the time of each target
-	@run() { local failed= began target; for target; do began=$$SECONDS; \
-	    $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
-	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
-	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
-	run demo ci-tools test soak-powercut || status=1; \
-	(renice -n 19 $$BASHPID >/dev/null; TARGETS=linux/$$(go env GOHOSTARCH) run lint dist-check) >$$log 2>&1 & aside=$$!; \
-	run test-long || status=1; \
-	wait $$aside || status=1; cat $$log; exit $$status
+# docs/internals/TESTING.md says what each part has.
+ci: ## what CI runs: the fixed core, and the share that .ci/rotation selects
+	@$(CI_RUN) due
 
-# At the lowest priority a download misses its deadlines, so these come first.
-ci-tools:
-	@$(INSTALL) dashboard-tools golangci-lint nfpm packages
-	go mod download
+CI_PARTS = $(shell go run ./internal/testkit/ci parts)
+ci-full: ## every part of CI, or those of CI_PARTS; run it before a release
+	@$(CI_RUN) $(CI_PARTS)
+
+ci-%: ## one part, in less than an hour, such as ci-core or ci-share-3
+	@$(CI_RUN) $*
+
+ci-list: ## list the parts of CI, and their long tests
+	@echo "parts: $(CI_PARTS)"
+	@go run ./internal/testkit/ci tests $(CI_PARTS) | sort -k3 -k1
 
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
@@ -86,6 +86,10 @@ check: ## formatting, vet, the architecture
 lint: dashboard-lint ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
 	@$(INSTALL) golangci-lint
 	golangci-lint run --new-from-rev 85000fe ./...
+
+lint-tools:
+	@$(INSTALL) dashboard-tools golangci-lint
+	go mod download
 
 dashboard-lint: dashboard-tools ## tsc, eslint and prettier on the dashboard; compare its libraries with the npm packages
 	cd $(DASHBOARD) && npm run --silent lint
@@ -102,22 +106,27 @@ dashboard-tools s3-servers caddy docker-compose:
 # docs/internals/TESTING.md explains the tiers.
 LONG := '_Long$$'
 
-test: deps check ## vet, every package's tests, and some twenty real clusters
-	$(GOTEST) -skip $(LONG) -- ./...
+test: deps check ## vet, every package's quick tests, and some real clusters
+	@$(GOTEST) -skip $(LONG) -- ./...
+
+test-long: ## every long test: a cluster for each capability, the matrices of faults, upgrades, examples/shop
+	@$(INSTALL) test-long
+	@$(GOTEST) -timeout 70m -run $(LONG) -- $$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|')
+
+test-examples: ## vet and the tests of the examples that are Go modules
 	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -vet off -timeout 10m ./...); done
 
-test-long: ## a cluster for each capability, the matrices of faults, upgrades from each release, examples/shop
-	@$(INSTALL) test-long
-	$(GOTEST) -timeout 70m -run $(LONG) -- $$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|')
-
 # A process under the race detector would linger for a second at its end.
-race race-quick soak-quick: export GORACE ?= atexit_sleep_ms=0
+race race-node race-libraries soak-quick: export GORACE ?= atexit_sleep_ms=0
 race: ## all tests, and their agents, under the race detector
 	@$(INSTALL) test-long race
 	CGO_ENABLED=1 ISONOMIA_TEST_RACE=1 $(GOTEST) -race -timeout 3h -- ./...
 
-CONCURRENT := ./raftfsm ./node/... ./mesh ./activate/address ./activate/keeper ./activate/process ./internal/locks ./internal/wait ./internal/web ./internal/net/...
-race-quick: ## the race detector on the concurrent packages
+race-quick: race-node race-libraries ## the race detector on the quick tests of the concurrent packages, in two halves
+
+race-node: CONCURRENT := ./node/...
+race-libraries: CONCURRENT := ./raftfsm ./mesh ./activate/address ./activate/keeper ./activate/process ./internal/locks ./internal/wait ./internal/web ./internal/net/...
+race-node race-libraries:
 	@$(INSTALL) test race
 	CGO_ENABLED=1 $(GOTEST) -race -skip $(LONG) -- $(CONCURRENT)
 

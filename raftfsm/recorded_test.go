@@ -61,6 +61,7 @@ func TestRecordedLogs(t *testing.T) { replayAll(t, 64) }
 // TestReplayEntryByEntry_Long also finds a difference that a later entry covers. Digests take nearly all its time, so CI
 // compares every seventh State.
 //
+//ci:core
 //soak:releases
 func TestReplayEntryByEntry_Long(t *testing.T) { replayAll(t, soak.Pick(7, 1, 1)) }
 

@@ -60,6 +60,8 @@ func withClock(t *testing.T, program string, offset time.Duration) string {
 }
 
 // A release has founded the cluster so long ago that all its certificates have ended, also those of its CAs.
+//
+//ci:releases
 func TestClusterOutlivesItsAuthorities_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()

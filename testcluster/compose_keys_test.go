@@ -93,6 +93,7 @@ func TestComposeKeysTakeEffect_Long(t *testing.T) {
 	}
 }
 
+//ci:releases
 func TestComposeProjectOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	Require(t)

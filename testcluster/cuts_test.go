@@ -104,6 +104,7 @@ func (p counter) awaitCut(since time.Time, copies int) (files string) {
 	return files
 }
 
+//ci:core
 func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
 	c := real(t, 3, WithoutInvariants()) // they ask test services

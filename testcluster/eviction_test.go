@@ -21,6 +21,7 @@ import (
 
 // No backup has the older snapshots, so an eviction moves their only copy.
 //
+//ci:core
 //soak:kills
 func TestInterruptedEvictionsLoseNothing_Long(t *testing.T) {
 	n := real(t, 1, WithDisk(smallDisk)).Node(0)

@@ -28,9 +28,12 @@ var failoverSetups = []failoverSetup{
 	{nodes: 3, replicas: 1, path: Path{RoundTrip: 60 * time.Millisecond, Jitter: 10 * time.Millisecond, Mbit: 100}},
 }
 
+const faultsInCI = 4
+
 // TestFailoverRounds_Long strikes a replicated PostgreSQL server under writes from all nodes, and calls verify after each round.
-// CI has each fault once; the soak spreads 100 rounds over all setups.
+// It has each fault once, or four of them in make ci. The soak spreads 100 rounds over all setups.
 //
+//ci:core
 //soak:failovers
 func TestFailoverRounds_Long(t *testing.T) {
 	Require(t)
@@ -38,13 +41,15 @@ func TestFailoverRounds_Long(t *testing.T) {
 		t.Parallel()
 	}
 	setups := soak.Pick(failoverSetups[:2], failoverSetups[4:], failoverSetups)
-	rounds, seed := soak.Count(t, len(failoverFaults), len(failoverFaults), 100), testkit.Seed(t)
 	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
 	succeeded(t, err)
 	names := slices.DeleteFunc(sorted(failoverFaults), func(name string) bool { return !chosen.MatchString(name) })
 	if len(names) == 0 {
 		t.Fatalf("ISONOMIA_FAILOVER_FAULTS matches none of %q", sorted(failoverFaults))
 	}
+	names = testkit.Rotated(t, names, faultsInCI)
+	rounds := soak.Count(t, len(names), len(names), 100)
+	seed := testkit.Seed(t)
 	order := rand.New(rand.NewPCG(seed+1, 0)).Perm(len(names))
 	var clusters sync.WaitGroup // they mostly wait, so -parallel shall not limit them
 	for i, setup := range setups {

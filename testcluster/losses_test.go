@@ -63,6 +63,8 @@ func (a albumSite) lacksProblem(code string) {
 }
 
 // TestLostWritesAreToldAndFetched_Long takes a service over after a shutdown, which loses nothing, and after a power cut.
+//
+//ci:core
 func TestLostWritesAreToldAndFetched_Long(t *testing.T) {
 	a := startAlbum(t, 3)
 	first := a.c.Node(1)
@@ -94,6 +96,8 @@ func TestLostWritesAreToldAndFetched_Long(t *testing.T) {
 }
 
 // TestRemovalNeverStartsEmpty_Long removes the node of two states, of which one has a backup.
+//
+//ci:core
 func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 	a := startAlbum(t, 1)
 	dead := a.c.Node(1)

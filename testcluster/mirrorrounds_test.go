@@ -253,6 +253,8 @@ func (l *mirrorLab) loseUploads() {
 }
 
 // TestMirror_Long takes the agents through a switchover and two failovers, on the fake of DRBD.
+//
+//ci:core
 func TestMirror_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc")
 	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services

@@ -98,6 +98,8 @@ func (r *returner) wantStrays(want ...string) {
 }
 
 // TestOldCopiesAreSaved_Long returns to a node with lost writes by a take-over and by a move, and then to one without any.
+//
+//ci:core
 func TestOldCopiesAreSaved_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()

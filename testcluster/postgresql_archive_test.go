@@ -45,6 +45,8 @@ func cliSays(t *testing.T, n *Node, succeeds bool, want string, args ...string) 
 }
 
 // TestDroppedTableFromRemote_Long brings a table back from the moment before its loss, on a cluster that has only the remote.
+//
+//ci:core
 func TestDroppedTableFromRemote_Long(t *testing.T) {
 	t.Parallel()
 	needs(t, postgresPrograms)

@@ -90,6 +90,7 @@ service "idle" {
 }
 distribution { pin = { notes = [%q] } }`
 
+//ci:core
 func TestRecoverSite_Long(t *testing.T) {
 	old := real(t, 1, WithoutInvariants())
 	n := old.Node(0)

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+const thisRepository checkout = "../../.."
+
+func names(tests []longTest) (all []string) {
+	for _, test := range tests {
+		all = append(all, test.name)
+	}
+	return all
+}
+
+func needProgram(t *testing.T, name string) {
+	t.Helper()
+	if _, err := exec.LookPath(name); err != nil {
+		testkit.Missing(t, "needs %s", name)
+	}
+}
+
+// Only the tests of older releases may wait for make ci-full.
+func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
+	needProgram(t, "git")
+	all, err := thisRepository.longTests()
+	if err != nil || len(all) < 200 {
+		t.Fatalf("%d long tests: %v", len(all), err)
+	}
+	const first = 5
+	for _, test := range all {
+		runs := 0
+		for rotation := first; rotation < first+shares; rotation++ {
+			if test.isIn(partsOfARun(rotation)) {
+				runs++
+			}
+		}
+		want := 1
+		if test.isIn([]part{core}) {
+			want = shares
+		} else if slices.Equal(test.marked, []part{releases}) {
+			want = 0
+		}
+		if runs != want || !test.isIn(allParts()) {
+			t.Errorf("%s is in %v, and in %d of %d runs; want %d", test.name, test.parts(), runs, shares, want)
+		}
+	}
+}
+
+// A part that the script does not know would pass without running anything.
+func TestEveryPartRunsSomething(t *testing.T) {
+	needProgram(t, "git")
+	all, err := thisRepository.longTests()
+	if err != nil {
+		t.Fatal(err)
+	}
+	script, err := os.ReadFile("run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range allParts() {
+		if len(choose(all, []part{p}, 1)) == 0 && !strings.Contains(string(script), "has "+string(p)) {
+			t.Errorf("part %s has no long test, and no step in the script run", p)
+		}
+	}
+}
+
+func TestChangedTestsAreLimited(t *testing.T) {
+	all := []longTest{{name: "TestCore_Long", marked: []part{core}, edit: testEdited}, {name: "TestUntouched_Long"}}
+	for i := range 3 * mostChanged {
+		all = append(all, longTest{name: fmt.Sprintf("TestNeighbour%d_Long", i), edit: fileEdited})
+	}
+	all = append(all, longTest{name: "TestEdited_Long", edit: testEdited})
+
+	got := names(choose(all, []part{core, changed}, 1))
+	if len(got) != 1+mostChanged || got[0] != "TestCore_Long" || got[1] != "TestEdited_Long" || slices.Contains(got, "TestUntouched_Long") {
+		t.Errorf("core and changed have %v", got)
+	}
+	if next := names(choose(all, []part{core, changed}, 2)); slices.Equal(next, got) {
+		t.Errorf("the next rotation has the same neighbours: %v", next)
+	}
+	if got := names(choose(all, []part{core}, 1)); len(got) != 1 {
+		t.Errorf("the core alone has %v", got)
+	}
+}
+
+func TestWrongMarksAreRefused(t *testing.T) {
+	for text, want := range map[string]string{
+		"//ci:kore\nfunc TestA_Long(t *testing.T) {}":     "a_test.go:3:1: TestA_Long is marked //ci:kore, but the parts are",
+		"//ci:share-10\nfunc TestA_Long(t *testing.T) {}": "is marked //ci:share-10",
+		"//ci:lint\nfunc TestA_Long(t *testing.T) {}":     "is marked //ci:lint",
+		"//ci:core\nfunc TestA(t *testing.T) {}":          "must end in _Long",
+	} {
+		if _, err := parseLongTests("a_test.go", "package a\n"+text, ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestChangesCountSinceTheRotation(t *testing.T) {
+	needProgram(t, "git")
+	dir := t.TempDir()
+	shell := func(script string) {
+		t.Helper()
+		const tools = `commit() { git add . && git -c user.name=test -c user.email=test@example.org commit -qm change; }
+tests() { file=$1; shift; { echo 'package a'; printf 'func Test%s\n' "$@"; } >a/${file}_test.go; }
+`
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", tools+script)
+		cmd.Dir = dir
+		cmd.Env = append(cmd.Environ(), "GIT_CONFIG_GLOBAL="+os.DevNull)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	expect := func(want string, args ...string) {
+		t.Helper()
+		var out strings.Builder
+		if err := answer(&out, checkout(dir), args); err != nil {
+			out.WriteString(err.Error())
+		}
+		if out.String() != want {
+			t.Errorf("ci %v prints %q, want %q", args, &out, want)
+		}
+	}
+	shell(`git init -q; mkdir .ci a; echo 9 >.ci/rotation; tests x 'A_Long() {}' 'B_Long() {}'; tests y 'C_Long() {}'; commit`)
+	expect("", "tests", "changed") // the first commit has no parent, like the oldest one of a shallow clone
+	expect("readme lint core changed share-9\n", "due")
+
+	shell(`tests y 'C_Long() { before() }'; commit
+echo 10 >.ci/rotation; tests x 'A_Long() {}' 'B_Long() { with() }'; commit
+echo later >README; commit`)
+	expect("./a TestB_Long changed\n./a TestA_Long changed\n", "tests", "changed")
+	expect("readme lint core changed share-1\n", "due")
+
+	if err := os.WriteFile(filepath.Join(dir, rotationFile), []byte("next\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	expect(`.ci/rotation holds "next\n": write a whole number from 1 up`, "due")
+}
