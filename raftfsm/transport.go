@@ -17,7 +17,7 @@ var (
 	errNoAnswer   = errors.New("no answer from the server that was to take leadership")
 )
 
-// transport is raft's network transport with eight additions:
+// transport is raft's network transport with nine additions:
 //
 //   - It records which server answered this leader, when, and how far its log goes. raft does not expose that.
 //   - It sends no heartbeats while the disk is stalled, so that the others elect a leader that can write.
@@ -28,6 +28,7 @@ var (
 //     back-off, which grows to 10 s and continues when the server is back.
 //   - It sends the commit index without delay: see commits.
 //   - It gives way to a better candidate: see rivals.
+//   - It lets no heartbeat change the term outside raft's main goroutine: see earlyAnswers.
 type transport struct {
 	*raft.NetworkTransport
 	pace    time.Duration // longest gap between requests to a responsive server
@@ -35,6 +36,7 @@ type transport struct {
 	rivals  rivals
 	votes   *voteGuard
 	commits *commits
+	early   earlyAnswers
 	rpcs    chan raft.RPC
 	done    chan struct{} // closed by Close
 	once    sync.Once
@@ -71,6 +73,8 @@ func newTransport(n *Node, log hclog.Logger) *transport {
 		rpcs: make(chan raft.RPC), done: make(chan struct{}), hurry: make(chan struct{}), back: make(chan struct{}),
 		peers: map[raft.ServerID]contact{}, lost: map[raft.ServerID]contact{}}
 	t.commits = newCommits(t.done, t.tellCommit)
+	t.early.unseen = make(chan raft.RPC, 1)
+	inner.SetHeartbeatHandler(t.receiveHeartbeat)
 	go t.receive()
 	return t
 }
@@ -83,15 +87,20 @@ func (t *transport) receive() {
 		case <-t.done:
 			return
 		case rpc := <-in:
-			if t.refuses(rpc) {
-				continue
+			if !t.refuses(rpc) {
+				t.deliver(rpc)
 			}
-			select {
-			case t.rpcs <- rpc:
-			case <-t.done:
-				return
-			}
+		case rpc := <-t.early.unseen:
+			t.deliver(rpc)
 		}
+	}
+}
+
+// deliver waits until raft's main goroutine takes a request, or the transport is closed.
+func (t *transport) deliver(rpc raft.RPC) {
+	select {
+	case t.rpcs <- rpc:
+	case <-t.done:
 	}
 }
 
