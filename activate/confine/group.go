@@ -70,6 +70,9 @@ func (t *Tree) Find(id string, l Limits) (*Group, error) {
 			return &Group{dir: dir}, nil
 		}
 	}
+	if t.Root != "" && !isGroup(filepath.Join(t.Root, nameOf(id))) { // the program that began the start had no Root
+		return (&Tree{old: t.old}).Find(id, l)
+	}
 	g, err := t.group(id, l, isGroup(filepath.Join(t.old["memory"], nameOf(id)))) // earlier releases made none without a limit
 	if err == nil {
 		g.Born()

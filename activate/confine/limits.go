@@ -25,6 +25,9 @@ type Limits struct {
 	NoCore bool `json:"no_core,omitempty"`
 	// KillsOne lets the other processes live when the kernel kills one for lack of memory.
 	KillsOne bool `json:"-"`
+	// MemoryOnlyByGroup leaves the memory unlimited on a machine without the memory controller. Otherwise each process gets
+	// the limit as RLIMIT_DATA, which also counts memory that was reserved and never used.
+	MemoryOnlyByGroup bool `json:"-"`
 }
 
 const period = 100_000 // microseconds in which a share of a processor is measured; the kernel's default
@@ -184,7 +187,7 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 	if l.File > 0 {
 		out[unix.RLIMIT_FSIZE] = uint64(l.File)
 	}
-	if l.Memory > 0 && !g.has("memory") {
+	if l.Memory > 0 && !g.has("memory") && !l.MemoryOnlyByGroup {
 		out[unix.RLIMIT_DATA] = uint64(l.Memory)
 	}
 	if l.Tasks > 0 && !g.has("pids") && u != nil && u.UID != 0 {
@@ -197,7 +200,7 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 func Held() []string {
 	names := []string{}
 	own, _ := Of("self")
-	has := withinReach(own)
+	has := findHome(own).controllers
 	for _, r := range []struct{ controller, name string }{{"cpu", "cores"}, {"memory", "memory"}, {"pids", "tasks"}} {
 		old, err := cgroup.Locate("self", r.controller)
 		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.controller) {

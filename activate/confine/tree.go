@@ -61,15 +61,15 @@ func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 	return t, err
 }
 
-// Inherit is like Open, for a keeper whose previous program had the directories of t. If those have no controllers but
-// another place has, new starts get a new Root there.
+// Inherit is like Open, for a keeper whose previous program had the directories of t. If it had none, or they have no
+// controllers, and another place has some, new starts get a new Root there.
 func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
 	t.old, t.holds = formerRoots(mark), given(t.Root)
 	t.lockOld()
-	if t.Root == "" || t.Former != "" || len(t.holds) > 0 {
+	if t.Former != "" || len(t.holds) > 0 {
 		return &t
 	}
-	if home, _ := homeOf(t.Born); home == "" || home == filepath.Dir(t.Root) {
+	if h := findHome(t.Born); len(h.controllers) == 0 || h.dir == filepath.Dir(t.Root) {
 		return &t
 	}
 	better := &Tree{old: t.old, locks: t.locks, Former: t.Root}
@@ -85,11 +85,9 @@ func (t *Tree) open(mark string, try func(group *os.File) error) error {
 	if err != nil {
 		return err
 	}
-	home, holds := homeOf(born)
-	if home == "" {
-		home = born
-	}
-	t.Born, t.Root = born, filepath.Join(home, prefix+mark)
+	h := findHome(born)
+	holds := h.enable()
+	t.Born, t.Root = born, filepath.Join(h.dir, prefix+mark)
 	if err = t.join(); err == nil && len(holds) > 0 {
 		err = os.WriteFile(filepath.Join(t.Root, "cgroup.subtree_control"), []byte("+"+strings.Join(holds, " +")), 0)
 	}
@@ -128,75 +126,6 @@ func (t *Tree) try(born func(group *os.File) error) error {
 		return err
 	}
 	return born(g.FD)
-}
-
-// homeOf returns the nearest directory, from dir upwards, whose children get controllers, and which. "": there is none.
-func homeOf(dir string) (home string, holds []string) {
-	for ; ; dir = filepath.Dir(dir) {
-		if !isGroup(dir) {
-			return "", nil // above the mount
-		}
-		if unix.Access(dir, unix.W_OK) != nil {
-			continue
-		}
-		for _, c := range controllers {
-			give(dir, c)
-		}
-		if has := given(dir); slices.Contains(has, "memory") && slices.Contains(has, "pids") {
-			return dir, has
-		}
-	}
-}
-
-// give enables a controller for the children of dir, and first in its ancestors: systemd rarely enables cpu. The kernel
-// refuses this for a cgroup that has processes, except for the root.
-func give(dir, controller string) {
-	if slices.Contains(given(dir), controller) {
-		return
-	}
-	if above := filepath.Dir(dir); !slices.Contains(listed(dir, "cgroup.controllers"), controller) && isGroup(above) {
-		give(above, controller)
-	}
-	_ = os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller), 0)
-}
-
-// given returns the controllers that a directory gives to its children, of those that hold limits.
-func given(dir string) []string { return listed(dir, "cgroup.subtree_control") }
-
-func listed(dir, file string) []string {
-	b, _ := os.ReadFile(filepath.Join(dir, file))
-	return slices.DeleteFunc(strings.Fields(string(b)), func(c string) bool { return !slices.Contains(controllers, c) })
-}
-
-func isGroup(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "cgroup.procs"))
-	return err == nil
-}
-
-// withinReach returns the controllers that homeOf would find, and changes nothing.
-func withinReach(dir string) []string {
-	for ; isGroup(dir); dir = filepath.Dir(dir) {
-		if unix.Access(dir, unix.W_OK) != nil {
-			continue
-		}
-		has := given(dir)
-		procs, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-		if _, err := os.Stat(filepath.Join(dir, "cgroup.events")); len(procs) == 0 || len(has) > 0 || errors.Is(err, os.ErrNotExist) { // the topmost has none
-			has = passedDown(dir)
-		}
-		if slices.Contains(has, "memory") && slices.Contains(has, "pids") {
-			return has
-		}
-	}
-	return nil
-}
-
-// passedDown returns the controllers that a directory has or can have from those above it.
-func passedDown(dir string) (all []string) {
-	for ; isGroup(dir) && unix.Access(dir, unix.W_OK) == nil; dir = filepath.Dir(dir) {
-		all = append(all, listed(dir, "cgroup.controllers")...)
-	}
-	return all
 }
 
 // formerRoots returns the keeper's directory in each writable hierarchy of version 1.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"testing"
 	"time"
 
@@ -15,34 +14,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
-
-// TestWithinReach has the directories of a machine with systemd, where root has logged in: cpu is given to nobody yet, and can be.
-func TestWithinReach(t *testing.T) {
-	t.Parallel()
-	top := t.TempDir()
-	for path, text := range map[string]string{
-		"cgroup.controllers": "cpuset cpu io memory pids", "cgroup.subtree_control": "memory pids", "cgroup.procs": "2\n",
-		"user/cgroup.controllers": "memory pids", "user/cgroup.subtree_control": "memory pids", "user/cgroup.procs": "", "user/cgroup.events": "",
-		"user/session/cgroup.controllers": "memory pids", "user/session/cgroup.subtree_control": "", "user/session/cgroup.procs": "7\n", "user/session/cgroup.events": "",
-		"bare/cgroup.controllers": "", "bare/cgroup.subtree_control": "", "bare/cgroup.procs": "8\n", "bare/cgroup.events": "",
-	} {
-		path = filepath.Join(top, path)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, dir := range []string{"user/session", "user", "bare", "."} {
-		got := withinReach(filepath.Join(top, dir))
-		for _, c := range controllers {
-			if !slices.Contains(got, c) {
-				t.Errorf("%s: no %s in %v", dir, c, got)
-			}
-		}
-	}
-	if got := withinReach(filepath.Dir(top)); got != nil {
-		t.Errorf("above the mount: %v", got)
-	}
-}
 
 // TestNothingIsLeftWhenBirthplaceIsGone: systemd removes the directory of a unit that has stopped, and the keeper lives on.
 func TestNothingIsLeftWhenBirthplaceIsGone(t *testing.T) {

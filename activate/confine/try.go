@@ -1,25 +1,22 @@
 package confine
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// TryGroup makes a cgroup v2 as a keeper would, forks into it, calls use, and removes it. Unlike Open, it moves no
+// TryGroup makes a cgroup v2 where a keeper would, forks into it, calls use, and removes it. Unlike Open, it moves no
 // process and enables no controller.
 func TryGroup(use func(group *os.File)) error {
 	own, err := Of("self")
 	if err != nil {
 		return err
 	}
-	root, err := os.MkdirTemp(trialHome(own), prefix+"try")
+	root, err := os.MkdirTemp(findHome(own).dir, prefix+"try")
 	if err != nil {
 		return err
 	}
@@ -36,20 +33,4 @@ func TryGroup(use func(group *os.File)) error {
 		use(group)
 		return nil
 	})
-}
-
-// trialHome returns the nearest group that gives memory to its children, or else the nearest writable one. The agent's own
-// would not do: once a keeper has enabled cpu or pids there, it is threaded, and its children admit no process.
-func trialHome(own string) string {
-	nearest := ""
-	for dir := own; isGroup(dir); dir = filepath.Dir(dir) {
-		if unix.Access(dir, unix.W_OK) != nil {
-			continue
-		}
-		if slices.Contains(given(dir), "memory") {
-			return dir
-		}
-		nearest = cmp.Or(nearest, dir)
-	}
-	return cmp.Or(nearest, own)
 }

@@ -26,10 +26,12 @@ func (in *instance) memory() (bytes int64) {
 	return bytes
 }
 
-// limits leaves the other processes of a container alive when one is killed, as Docker does.
+// limits treats the memory of a container as Docker does: a kill leaves its other processes alive, and without the
+// memory controller its limit is dropped.
 func (s Spec) limits() confine.Limits {
 	l := s.Limits
 	l.KillsOne = s.Container != nil
+	l.MemoryOnlyByGroup = s.Container != nil
 	return l
 }
 

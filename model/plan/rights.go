@@ -83,8 +83,9 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	free := map[string]map[string]bool{} // resources, by the name of the node
 	for _, r := range p.Added {
 		held, says := s.Nodes.At(r.Node).Attributes[state.AttrLimits]
-		for _, name := range []string{state.AttrCores, state.AttrMemory} {
-			if says && r.Needs[name] > 0 && !slices.Contains(strings.Split(held, ","), name) {
+		limits := r.Spec.Launch.Container
+		for name, hasOwnLimit := range map[string]bool{state.AttrCores: limits.CoresLimit > 0, state.AttrMemory: limits.MemoryLimit > 0} {
+			if says && (hasOwnLimit || r.Needs[name] > 0) && !slices.Contains(strings.Split(held, ","), name) {
 				node := s.NodeName(r.Node)
 				if free[node] == nil {
 					free[node] = map[string]bool{}
@@ -98,6 +99,8 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 		why := "its agent cannot create the control groups"
 		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
 			why = oldKeeper(node)
+		} else if n.Attributes[state.AttrLimits] != state.None {
+			why = "its control groups lack that controller; isonomia doctor on that node says what to do"
 		}
 		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: %s", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and "), why))
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -61,6 +62,36 @@ func TestNodesWithoutLimits(t *testing.T) {
 	}
 	text := modeltest.Service("a", "instances = 2\nresources {\n memory = \"64MiB\"\n cores = 1\n}") + modeltest.Service("b", "instances = 2")
 	if p := c.Plan(text); !slices.Equal(p.Warnings, []string{"n1 cannot limit the cores and memory of services: its agent cannot create the control groups"}) {
+		t.Errorf("warnings: %q", p.Warnings)
+	}
+}
+
+// Raspberry Pi OS boots like that. A limit counts also without a reservation.
+func TestNodeWithoutTheMemoryController(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	n := c.S.Nodes.At("id-n1")
+	attributes := maps.Clone(n.Attributes)
+	attributes[state.AttrRuntime] = "runc"
+	attributes[state.AttrLimits] = "cores,tasks"
+	c.Must(state.UpdateNode{ID: n.ID, Attributes: attributes, Host: n.Host, StateMax: n.StateMax})
+	const text = `service "web" {
+  type      = "image"
+  image     = "web:1"
+  isolation = "container"
+  run {
+    memory_limit = "64MiB"
+    cores_limit  = 1
+  }
+}`
+	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: map[string]string{"web": strings.Repeat("a", 64)}}.Run()
+	if diags.HasErrors() {
+		t.Fatal(diags)
+	}
+	p := plan.Diff(c.S, "default", m)
+	want := "n1 cannot limit the memory of services: its control groups lack that controller; isonomia doctor on that node says what to do"
+	if !slices.Equal(p.Warnings, []string{want}) {
 		t.Errorf("warnings: %q", p.Warnings)
 	}
 }
