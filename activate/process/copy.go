@@ -1,6 +1,7 @@
 package process
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -95,7 +96,8 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 	if err != nil {
 		return copyJob{}, err
 	}
-	job := copyJob{Copy: c, Dir: given.Dir, Home: cmp.Or(lookup(b.Env, "HOME"), lookup(given.Variables, "HOME"), "/"), Chroot: os.Geteuid() == 0}
+	isRoot := os.Geteuid() == 0
+	job := copyJob{Copy: c, Dir: given.Dir, Home: cmp.Or(lookup(b.Env, "HOME"), lookup(given.Variables, "HOME"), "/"), Chroot: isRoot && !hasAgentsMounts(pid)}
 	container, contained := oci.BundleOf(pid)
 	switch job.contained = contained; {
 	case contained && b.As != nil:
@@ -104,10 +106,21 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 		first, err := container.Process()
 		job.User = &syscall.Credential{Uid: first.User.UID, Gid: first.User.GID, Groups: first.User.AdditionalGids}
 		return job, err
-	case job.Chroot:
+	case isRoot:
 		job.User, err = b.credential(procOf(pid))
 	}
 	return job, err
+}
+
+// hasAgentsMounts reports whether a process sees the same files as the agent. It compares the lists of mounts, whose
+// numbers differ between namespaces, because an agent under Docker may not open the root directory of another user's process.
+func hasAgentsMounts(pid int) bool {
+	theirs, err := os.ReadFile(filepath.Join(procOf(pid), "mountinfo"))
+	if err != nil {
+		return false
+	}
+	ours, err := os.ReadFile("/proc/self/mountinfo")
+	return err == nil && len(ours) > 0 && bytes.Equal(theirs, ours)
 }
 
 // Every program that can be an agent can be the helper, even a test.

@@ -232,26 +232,29 @@ func startIn(cmd *exec.Cmd, v *View, enter func() error) error {
 			return err
 		}
 	}
-	if v != nil {
-		need, err := v.enter(cmd.Path)
-		if err != nil {
-			return err
-		}
-		// Ambient capabilities apply only after exec, so the child could not use them to reach its program or directory.
-		cmd.SysProcAttr.AmbientCaps = need
-		if cmd.Args[0] == Self && need != nil {
-			cmd.Path = "/proc/self/exe"
-		}
-		if need != nil && len(v.Write) > 0 { // /tmp is everybody's there
-			cmd.Env = append(cmd.Env, "TMPDIR="+v.Write[0])
-		}
-		if err := unix.Unshare(unix.CLONE_FS); err != nil {
-			return fmt.Errorf("enter %q: %w", cmd.Dir, err)
-		}
-		if err := unix.Chdir(cmd.Dir); err != nil {
-			return fmt.Errorf("enter %q: %w", cmd.Dir, err)
-		}
-		cmd.Dir = ""
+	if v == nil {
+		return startPlainly(cmd)
+	}
+	need, err := v.enter(cmd.Path)
+	if err != nil {
+		return err
+	}
+	if need == nil {
+		return startPlainly(cmd)
+	}
+	// Ambient capabilities apply only after exec, so the child could not use them to reach its program or directory.
+	cmd.SysProcAttr.AmbientCaps = need
+	if cmd.Args[0] == Self {
+		cmd.Path = "/proc/self/exe"
+	}
+	dir, err := unix.Open(cmd.Dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("enter %q: %w", cmd.Dir, err)
+	}
+	defer unix.Close(dir)
+	cmd.Dir = fmt.Sprintf("/proc/self/fd/%d", dir)
+	if len(v.Write) > 0 { // /tmp is everybody's there
+		cmd.Env = append(cmd.Env, "TMPDIR="+v.Write[0])
 	}
 	return startPlainly(cmd)
 }

@@ -82,7 +82,9 @@ func (v *View) enter(program string) (need []uintptr, err error) {
 		return nil, nil // service and agent are one user, and may read the same
 	}
 	if err := v.mount(); errors.Is(err, unix.EPERM) {
-		need = []uintptr{unix.CAP_DAC_READ_SEARCH} // the directories above are the agent's alone
+		need = []uintptr{passingCapability()} // the directories above are the agent's alone
+		// Otherwise access(2) ignores that capability, and git takes its files for unreadable. The exec still drops all others.
+		_ = unix.Prctl(unix.PR_SET_SECUREBITS, secureNoSetuidFixup, 0, 0, 0)
 		if err := v.restrict(); err != nil {
 			return nil, fmt.Errorf("restrict a helper program to its files: the agent may not mount, and the kernel has no Landlock: %w", err)
 		}
@@ -100,6 +102,19 @@ func (v *View) enter(program string) (need []uintptr, err error) {
 		}
 	}
 	return need, nil
+}
+
+// secureNoSetuidFixup is SECBIT_NO_SETUID_FIXUP of capabilities(7).
+const secureNoSetuidFixup = 1 << 2
+
+// passingCapability returns the capability by which a helper passes closed directories. Docker gives root only the wider of
+// the two that can. Landlock keeps that one from other files too, once it can forbid truncation.
+func passingCapability() uintptr {
+	hasNarrow, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_DAC_READ_SEARCH, 0, 0, 0)
+	if version, _ := landlockVersion(); hasNarrow == 0 && version >= landlockTruncates {
+		return unix.CAP_DAC_OVERRIDE
+	}
+	return unix.CAP_DAC_READ_SEARCH
 }
 
 // piece is one part of a view: a detached mount, or a symbolic link.
@@ -262,6 +277,9 @@ const (
 	original = 1<<13 - 1
 )
 
+// landlockTruncates is the first version of Landlock that can forbid truncation. Linux 6.2 has it.
+const landlockTruncates = 3
+
 var landlockVersion = sync.OnceValues(func() (int, error) {
 	v, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, 1)
 	if errno != 0 {
@@ -281,7 +299,7 @@ func (v *View) restrict() error {
 	if version >= 2 {
 		handled |= unix.LANDLOCK_ACCESS_FS_REFER
 	}
-	if version >= 3 {
+	if version >= landlockTruncates {
 		handled |= unix.LANDLOCK_ACCESS_FS_TRUNCATE
 	}
 	return landlock(handled, func(set int) error {

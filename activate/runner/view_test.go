@@ -51,6 +51,15 @@ func TestView(t *testing.T) {
 	if out, err := run(&View{Write: []string{dir}}, "id -u; id -G; echo x > new; cat "+dir+"/new; umask; cat /dev/null; echo > ${TMPDIR:-/tmp}/x"); err != nil || out != "65534\n65534\nx\n0022\n" {
 		t.Errorf("%q, %v", out, err)
 	}
+	if _, err := run(&View{Write: []string{dir}}, "/usr/bin/test -r "+dir+"/new"); err != nil {
+		t.Errorf("access(2) refuses a file of the view: %v", err)
+	}
+	if _, err := run(&View{Write: []string{dir}}, "echo x >link || truncate -s 0 link || rm "+secret); err == nil {
+		t.Error("a file outside the view was changed")
+	}
+	if _, err := run(&View{Write: []string{dir}}, "chown 1 new"); err == nil {
+		t.Error("the program has kept a capability of root")
+	}
 	for _, path := range []string{"link", "shadow", secret, "/etc/shadow", "/proc/1/root/etc/passwd", "/root", "/work", "/dev/tty"} {
 		if out, err := run(&View{Read: []string{dir}}, "cat "+path+" || ls "+path+"/."); err == nil {
 			t.Errorf("%s can be read: %q", path, out)
@@ -110,8 +119,14 @@ func TestWithoutMounts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command("setpriv", "--bounding-set", "-sys_admin", exe, "-test.run", "TestView$|TestSelf$").CombinedOutput()
-	if err != nil {
-		t.Errorf("%v: %s", err, out)
+	lacks := []string{"-sys_admin"}
+	if version, _ := landlockVersion(); version >= landlockTruncates {
+		lacks = append(lacks, "-sys_admin,-dac_read_search") // as under Docker
+	}
+	for _, dropped := range lacks {
+		out, err := exec.Command("setpriv", "--bounding-set", dropped, exe, "-test.run", "TestView$|TestSelf$").CombinedOutput()
+		if err != nil {
+			t.Errorf("%s: %v: %s", dropped, err, out)
+		}
 	}
 }
