@@ -60,6 +60,8 @@ type config struct {
 
 	guests, guestMegabytes int
 	guestReleases          map[int]qemu.Release
+	userMode               bool     // the guests are User-Mode Linux, and not qemu
+	kernelParameters       []string // of those
 }
 
 // Option changes a cluster.

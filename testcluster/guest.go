@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/qemu"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/uml"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
@@ -29,6 +30,16 @@ func WithGuests(count int, megabytes int) Option {
 	}
 }
 
+// WithUserModeGuests is WithGuests with Debian 12 on User-Mode Linux, which is several times as fast. It has neither PSI,
+// closed ports, AppArmor nor crun. The parameters are those of its kernel.
+func WithUserModeGuests(count int, megabytes int, parameters ...string) Option {
+	return func(c *config) {
+		WithGuests(count, megabytes)(c)
+		c.userMode = true
+		c.kernelParameters = parameters
+	}
+}
+
 // WithGuestRelease gives the guest with an index among the nodes another Debian.
 func WithGuestRelease(index int, release qemu.Release) Option {
 	return func(c *config) { c.guestReleases = map[int]qemu.Release{index: release} }
@@ -38,32 +49,44 @@ const (
 	guestTimeout = 5 * time.Minute // for a boot, or an agent's first answer
 	guestUnit    = "isonomia"
 
-	// guestMounts gives a guest the paths of every node. Its programs are cached, so one name keeps its content until the next boot.
+	// guestMounts gives a guest the paths of every node; the two others add those that it shares with this machine. Its programs
+	// are cached, so one name keeps its content until the next boot.
 	guestMounts = `mkdir -p /var/lib/node ` + dataDir + ` ` + binDir + ` ` + etcDir + `
-mount --bind /var/lib/node ` + dataDir + `
-mount -t 9p -o ro,msize=512000,cache=loose bin ` + binDir + `
+mount --bind /var/lib/node ` + dataDir + "\n"
+	qemuMounts = `mount -t 9p -o ro,msize=512000,cache=loose bin ` + binDir + `
 mount -t 9p -o ro etc ` + etcDir
+	userModeMounts = `mount -t hostfs -o ro,"$1" bin ` + binDir + `
+mount -t hostfs -o ro,"$2" etc ` + etcDir
 )
 
-// guest is the emulated machine of a node. The node's host runs qemu and ssh, both in the network of the switch.
+// guest is the virtual machine of a node. The node's host runs that machine and ssh, both in the network of the switch.
 type guest struct {
 	m       *machine
 	dir     string
-	qemu    []string
+	argv    []string // of qemu or User-Mode Linux
+	mounts  string   // a script; its arguments are the directories of the programs and of the node's settings
 	console boundedBuffer
-	ended   chan struct{} // closed when the emulator of the last boot has
+	ended   chan struct{} // closed when the machine of the last boot has
 }
 
 // newGuest must be called from the goroutine of the test.
 func newGuest(n *Node) *guest {
-	m := n.machine
+	m, config := n.machine, n.c.config
 	g := &guest{m: m, dir: filepath.Join(n.dir, "guest")}
-	debian := qemu.Debian(n.c.t, cmp.Or(n.c.config.guestReleases[n.index], qemu.Debian13), g.dir, n.Name, m.at().String(), ObserverHost)
-	debian.Flags = append(debian.Flags, qemu.Hardware(n.c.config.guestMegabytes, fmt.Sprint("p", m.number), hardwareAddress(m.number))...)
+	tap := fmt.Sprint("p", m.number)
+	if config.userMode {
+		g.argv = uml.Machine{Dir: g.dir, Hostname: n.Name, Address: m.at().String(), Gateway: ObserverHost, TAP: tap, HardwareAddress: hardwareAddress(m.number),
+			Megabytes: config.guestMegabytes, Number: m.number, Parameters: config.kernelParameters}.Prepare(n.c.t)
+		g.mounts = userModeMounts
+		return g
+	}
+	debian := qemu.Debian(n.c.t, cmp.Or(config.guestReleases[n.index], qemu.Debian13), g.dir, n.Name, m.at().String(), ObserverHost)
+	debian.Flags = append(debian.Flags, qemu.Hardware(config.guestMegabytes, tap, hardwareAddress(m.number))...)
 	for tag, dir := range map[string]string{"bin": n.c.bin, "etc": m.etc} {
 		debian.Flags = append(debian.Flags, "-virtfs", fmt.Sprintf("local,path=%s,mount_tag=%s,security_model=none,readonly=on", dir, tag))
 	}
-	g.qemu = debian.Command(context.Background(), n.c.t).Args
+	g.argv = debian.Command(context.Background(), n.c.t).Args
+	g.mounts = qemuMounts
 	return g
 }
 
@@ -72,7 +95,7 @@ func (g *guest) boot(h *host) error {
 	if err := g.m.c.network.attachTAP(g.m.number); err != nil {
 		return err
 	}
-	argv := g.onSwitch(g.qemu...)
+	argv := g.onSwitch(g.argv...)
 	emulator := &exec.Cmd{Path: argv[0], Args: argv, Stdout: &g.console, Stderr: &g.console}
 	if err := h.start(emulator, guestSpaces); err != nil {
 		return err
@@ -91,17 +114,17 @@ func (g *guest) boot(h *host) error {
 	}
 	err := Poll(guestTimeout, func() error {
 		if ctx.Err() != nil {
-			return giveUp{errors.New("qemu has ended, or hangs")}
+			return giveUp{errors.New("the virtual machine has ended, or hangs")}
 		}
 		return g.run(ctx, "true").Failure()
 	})
 	if err != nil {
 		return fmt.Errorf("boot: %w\n%s", err, g.console.String())
 	}
-	return g.run(ctx, "sh", "-ec", guestMounts).Failure()
+	return g.run(ctx, "sh", "-ec", guestMounts+g.mounts, "sh", g.m.c.bin, g.m.etc).Failure()
 }
 
-// guestSpaces make qemu and ssh end with the host, and stop when it is frozen.
+// guestSpaces make the virtual machine and ssh end with the host, and stop when it is frozen.
 var guestSpaces = []space{spacePID}
 
 func (g *guest) onSwitch(argv ...string) []string {

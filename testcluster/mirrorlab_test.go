@@ -158,9 +158,14 @@ type mirrorLab struct {
 
 func startGuestPair(t *testing.T, options ...Option) *Cluster {
 	t.Setenv(RaceEnv, "") // emulation is slow enough
-	c := Start(t, 3, append(options, WithGuests(2, 1024))...)
+	c := Start(t, 3, append([]Option{WithGuests(2, 1024)}, options...)...)
 	c.AwaitVoters(3)
 	return c
+}
+
+func startUserModePair(t *testing.T) *Cluster {
+	t.Helper()
+	return startGuestPair(t, WithUserModeGuests(2, 1024))
 }
 
 // idleMirrorLab has the project for some kinds of writes, and nothing deployed.

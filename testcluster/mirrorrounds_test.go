@@ -225,10 +225,10 @@ func TestMirrorRounds(t *testing.T) {
 
 // TestMirrorPowerCut is the shortest run with a real power cut.
 //
-//soak:powercut
+//soak:guests
 func TestMirrorPowerCut(t *testing.T) {
 	soak.Only(t)
-	l := newMirrorLab(t, startGuestPair(t), mirrorLine, byUpload, bySQLite)
+	l := newMirrorLab(t, startUserModePair(t), mirrorLine, byUpload, bySQLite)
 	l.cutPrimary()
 	l.judge(time.Time{})
 }
@@ -257,7 +257,7 @@ func (l *mirrorLab) loseUploads() {
 //ci:core
 func TestMirror_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc")
-	c := real(t, 3, WithFakeDRBD(), WithoutInvariants()) // they ask test services
+	c := real(t, 3, WithFakeDRBD())
 	c.AwaitVoters(3)
 	l := newMirrorLab(t, c, mirrorLine, byUpload, bySQLite)
 	l.round("switchover", func(l *mirrorLab) {

@@ -84,7 +84,7 @@ route add default via %s
 	return nil
 }
 
-// attachTAP makes port number a device for qemu.
+// attachTAP makes port number a device for a guest.
 func (n *network) attachTAP(number int) error {
 	return n.sw.batch(fmt.Sprintf("tuntap add p%[1]d mode tap\nlink set p%[1]d master br0 up\n", number))
 }

@@ -3,7 +3,6 @@ package compat
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -14,15 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/testcluster"
 )
-
-func needPrograms(t *testing.T, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil {
-			testkit.Missing(t, "needs %s", name)
-		}
-	}
-}
 
 // onMachine runs a script of testdata/systemd in dir, under a private systemd, with a throw-away /usr, /etc and /var/lib.
 func onMachine(t *testing.T, dir, script string, args ...string) {
@@ -41,7 +31,7 @@ func onMachine(t *testing.T, dir, script string, args ...string) {
 // TestPackages_Long installs, deploys, upgrades, removes and installs again, with the real dpkg and rpm.
 func TestPackages_Long(t *testing.T) {
 	t.Parallel()
-	needPrograms(t, "dpkg", "rpm")
+	testkit.NeedPrograms(t, "dpkg", "rpm")
 	dir := t.TempDir()
 	for _, version := range []string{"1.0.0-dev.9.gabc", "1.0.0"} {
 		run(t, present, []string{"DEB_COMPRESSION=none", "RPM_COMPRESSION=zstd:1"}, "internal/packaging/pack", version, "linux/"+runtime.GOARCH, testcluster.Build(t), dir, "deb", "rpm")
@@ -62,7 +52,7 @@ func TestPrintedUnits_Long(t *testing.T) {
 
 func TestVersionsSort(t *testing.T) {
 	t.Parallel()
-	needPrograms(t, "dpkg")
+	testkit.NeedPrograms(t, "dpkg")
 	script, err := filepath.Abs(filepath.Join(present, "internal/packaging/version"))
 	if err != nil {
 		t.Fatal(err)

@@ -21,16 +21,9 @@ func names(tests []longTest) (all []string) {
 	return all
 }
 
-func needProgram(t *testing.T, name string) {
-	t.Helper()
-	if _, err := exec.LookPath(name); err != nil {
-		testkit.Missing(t, "needs %s", name)
-	}
-}
-
 // Only the tests of older releases may wait for make ci-full.
 func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
-	needProgram(t, "git")
+	testkit.NeedPrograms(t, "git")
 	all, err := thisRepository.longTests()
 	if err != nil || len(all) < 200 {
 		t.Fatalf("%d long tests: %v", len(all), err)
@@ -57,7 +50,7 @@ func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 
 // A part that the script does not know would pass without running anything.
 func TestEveryPartRunsSomething(t *testing.T) {
-	needProgram(t, "git")
+	testkit.NeedPrograms(t, "git")
 	all, err := thisRepository.longTests()
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +99,7 @@ func TestWrongMarksAreRefused(t *testing.T) {
 }
 
 func TestChangesCountSinceTheRotation(t *testing.T) {
-	needProgram(t, "git")
+	testkit.NeedPrograms(t, "git")
 	dir := t.TempDir()
 	shell := func(script string) {
 		t.Helper()

@@ -1,0 +1,54 @@
+// Package guestdisk makes the disk of a virtual machine: a small Debian with systemd, sshd, runc and DRBD.
+package guestdisk
+
+import (
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+//go:embed disk.sh
+var script string
+
+// Kind is what runs the machine. It decides which kernel the disk has modules for.
+type Kind string
+
+const (
+	Qemu     Kind = "qemu"
+	UserMode Kind = "uml"
+)
+
+// Network is a machine's place in a network of 16 bits.
+type Network struct {
+	Card             string // as the machine's kernel names it
+	Address, Gateway string
+}
+
+// Make puts the files disk and key into dir; key logs root in. It returns the directory that has the kernel, and for Qemu the initrd.
+func Make(t testing.TB, kind Kind, release, dir string, network Network) (kernelDir string) {
+	t.Helper()
+	testkit.NeedPrograms(t, "mmdebstrap", "unxz", "mkfs.ext4")
+	made := testkit.CachedDir(t, "debian", script, release, string(kind))
+	commands := fmt.Appendf(nil, "link set %[1]s addrgenmode none\nlink set %[1]s up\naddress add %[2]s/16 dev %[1]s\nroute add default via %[3]s\n",
+		network.Card, network.Address, network.Gateway)
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(dir+"/wired", commands, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	run := func(input, program string, args ...string) {
+		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd.Dir = dir
+		cmd.Stdin = strings.NewReader(input)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("make the disk: %s: %v\n%s", program, err, out)
+		}
+	}
+	run("", "cp", "--sparse=always", made+"/disk", made+"/key", made+"/key.pub", ".")
+	run("cd /etc\nwrite wired wired\n", "debugfs", "-w", "-f", "-", "disk")
+	return made
+}

@@ -1,0 +1,66 @@
+// Package uml runs Debian on User-Mode Linux: a kernel that is a process of this machine. It needs no KVM, and computes at
+// full speed. It has one processor, only on amd64, and neither PSI nor the BPF that closes ports; package qemu has those.
+package uml
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strconv"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/guestdisk"
+)
+
+// release is the oldest supported Debian, because its kernel is linked with this machine's C library.
+const release = "bookworm"
+
+// withMemory mounts the file system that holds the machine's memory. On a disk, this machine would keep writing that memory out.
+const withMemory = `mkdir -p "$0"; mount -t tmpfs memory "$0"; TMPDIR=$0 exec "$@" uml_dir="$0"`
+
+// Machine says what to boot.
+type Machine struct {
+	Dir                        string // gets the disk, and root's SSH key as key
+	Hostname, Address, Gateway string
+	TAP, HardwareAddress       string // of the network card
+	Megabytes                  int
+	Number                     int      // machines with consecutive numbers use different processors
+	Parameters                 []string // of the kernel
+}
+
+// Prepare makes the machine's disk, and returns the command line that boots from it. The command's output is the console.
+// The kernel has many processes, so the caller should start it in a pid namespace that it can end.
+func (m Machine) Prepare(t testing.TB) []string {
+	t.Helper()
+	if runtime.GOARCH != "amd64" {
+		t.Skip("Debian has User-Mode Linux only for amd64")
+	}
+	kernelDir := guestdisk.Make(t, guestdisk.UserMode, release, m.Dir, guestdisk.Network{Card: "vec0", Address: m.Address, Gateway: m.Gateway})
+	testkit.NeedPrograms(t, "taskset", "unshare")
+	return slices.Concat(
+		[]string{"taskset", "--cpu-list", strconv.Itoa(m.processor(t))}, // each system call switches between two processes, which is slow across processors
+		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", withMemory, m.Dir + "/memory"},
+		[]string{kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
+			"con=null", "con0=null,fd:1", "systemd.hostname=" + m.Hostname,
+			fmt.Sprintf("vec0:transport=tap,ifname=%s,depth=128,gro=1,mac=%s", m.TAP, m.HardwareAddress)},
+		m.Parameters)
+}
+
+// processor returns one of those that this process may use.
+func (m Machine) processor(t testing.TB) int {
+	t.Helper()
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		t.Fatal(err)
+	}
+	var numbers []int
+	for number := 0; len(numbers) < allowed.Count(); number++ {
+		if allowed.IsSet(number) {
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers[m.Number%len(numbers)]
+}
