@@ -86,7 +86,7 @@ func TestExec(t *testing.T) {
 
 // TestWrongSystem_Long: a model that has nothing to do with what runs does not take its place by accident, nor is another system changed.
 func TestWrongSystem_Long(t *testing.T) {
-	c := real(t, 1, WithoutInvariants()) // they want a service to be of one system
+	c := real(t, 1)
 	shop := Model{Services: []Service{{Name: "web"}, {Name: "mailer"}}}
 	site := Model{Services: []Service{{Name: "web", Package: "another", Run: "    dir = \"/\"\n"}}}
 	deployed(t, c.Node(0).Deploy(shop))

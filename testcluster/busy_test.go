@@ -46,7 +46,7 @@ ingress "shop.test" {
 
 func TestBusyIsNotBroken_Long(t *testing.T) {
 	needs(t, "/usr/bin/curl", "/usr/bin/python3")
-	n := real(t, 1, WithoutInvariants()).Node(0)
+	n := real(t, 1).Node(0)
 	deploy := func(release string) {
 		deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(oneWorkerModel, release), "app/web": oneWorker}, nil)))
 	}

@@ -91,7 +91,7 @@ func orderAndKillLeader(t *testing.T, c *Cluster, ca *acmetest.CA) (dead *Node) 
 
 // TestCertificateSurvives_Long follows one certificate through the loss of a leader, all logs, a manager and all machines.
 func TestCertificateSurvives_Long(t *testing.T) {
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3)
 	c.AwaitVoters(3)
 	ca := useACME(t, c, certifiedHost)
 	n := orderAndKillLeader(t, c, ca)

@@ -79,6 +79,16 @@ var planted = []struct {
 	{"second process, orphaned", RuleProcess, "x runs 2 times on n2", func(o *Observation) {
 		o.Nodes[1].Processes = append(o.Nodes[1].Processes, Process{PID: 20, PPID: 1, Service: "x"})
 	}},
+	{"second container", RuleProcess, "a runs 2 times on n1", func(o *Observation) {
+		o.Nodes[0].Processes = append(o.Nodes[0].Processes, Process{PID: 20, PPID: 5, Service: "a", InnerPID: 1})
+	}},
+	{"third process of a name that two systems use", RuleProcess, "x runs 3 times on n2", func(o *Observation) {
+		addInOtherSystem(o)
+		o.Nodes[1].Processes = append(o.Nodes[1].Processes, Process{PID: 21, PPID: 5, Service: "x"})
+	}},
+	{"process without a name that the keeper did not start", RuleState, "b is active on n1, but has no process", func(o *Observation) {
+		o.Nodes[0].Processes[2] = Process{PID: 12, PPID: 1, State: "S"}
+	}},
 	{"old holder comes back", RuleHolder, "x was held by n1", func(o *Observation) {
 		o.Holds = append(o.Holds, Hold{Service: "x", Node: "n1", Boot: "x1", Epoch: "9", From: 31, To: 31})
 	}},
@@ -151,6 +161,12 @@ var planted = []struct {
 	{"file left", RuleFiles, "n1 still has /run/node/data/x.tmp", func(o *Observation) {
 		o.Nodes[0].Polite, o.Nodes[0].Files = true, []File{{Path: "/run/node/data/x.tmp"}}
 	}},
+}
+
+// addInOtherSystem runs a second service named x on n2.
+func addInOtherSystem(o *Observation) {
+	o.Nodes[1].Processes = append(o.Nodes[1].Processes, Process{PID: 20, PPID: 5, Service: "x"})
+	o.Status.Instances = append(o.Status.Instances, Instance{System: "other", Service: "x", Node: "n2", Phase: phaseActive, PID: 20})
 }
 
 func second(n int64) time.Time { return time.Unix(n, 0) }
@@ -234,7 +250,15 @@ func TestExcuses(t *testing.T) {
 		"socket handed from keeper to service": func(o *Observation) {
 			o.Nodes[0].Listeners[1].Owners = []int{5, 12}
 		},
-		"impolite end": func(o *Observation) { o.Nodes[0].Files = []File{{Path: "/run/node/data/api.sock", Socket: true}} },
+		"command run inside a container": func(o *Observation) {
+			o.Nodes[0].Processes = append(o.Nodes[0].Processes, Process{PID: 20, PPID: 1, Service: "a", InnerPID: 7})
+		},
+		"server that writes a title over its environment": func(o *Observation) {
+			o.Nodes[0].Processes[2].Service = ""
+			o.Nodes[0].Processes[3].Program = binDir + "/isonomia"
+		},
+		"one name in two systems": addInOtherSystem,
+		"impolite end":            func(o *Observation) { o.Nodes[0].Files = []File{{Path: "/run/node/data/api.sock", Socket: true}} },
 	}
 	for name, plant := range excused {
 		t.Run(name, func(t *testing.T) {

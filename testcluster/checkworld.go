@@ -8,21 +8,49 @@ import (
 	"slices"
 )
 
-// oneProcess: each service has at most one process per node, not counting that process's children. During an update
-// there may be two.
+// oneProcess: each instance has at most one process, not counting that process's children. During an update there may
+// be two.
 func oneProcess(o Observation) (bad []string) {
-	most := 1
-	if o.Updating {
-		most = 2
-	}
 	for _, w := range o.Nodes {
 		for _, s := range sorted(w.services()) {
+			most := max(1, o.places(s, w.Name))
+			if o.Updating {
+				most *= 2
+			}
 			if roots := w.Service(s); len(roots) > most {
 				say(&bad, "%s runs %d times on %s: %v", s, len(roots), w.Name, roots)
 			}
 		}
 	}
 	return bad
+}
+
+// places counts the instances and replicas that services of one name should have on a node: several systems may use the name, and
+// per_node gives a service several instances.
+func (o Observation) places(service, node string) int {
+	type place struct {
+		system string
+		index  int
+	}
+	seen := map[place]bool{}
+	for _, i := range o.instances() {
+		if i.Service != service || i.Node != node {
+			continue
+		}
+		at := place{system: i.System}
+		if i.Index != nil {
+			at.index = *i.Index
+		}
+		seen[at] = true
+	}
+	if o.Status != nil {
+		for _, r := range o.Status.Replicas {
+			if r.Service == service && r.Node == node {
+				seen[place{system: r.System}] = true
+			}
+		}
+	}
+	return len(seen)
 }
 
 // agentLives: an agent ends only when the test ends it.
@@ -163,7 +191,7 @@ func (o Observation) isProcess(i Instance) bool {
 func (w NodeWorld) lacks(i Instance, process bool) string {
 	roots := w.Service(i.Service)
 	switch {
-	case !process:
+	case !process, w.runsUnderATitle(i.PID):
 		return ""
 	case len(roots) == 0:
 		return "has no process"
@@ -173,6 +201,15 @@ func (w NodeWorld) lacks(i Instance, process bool) string {
 		return "its process is another one than State names"
 	}
 	return ""
+}
+
+// runsUnderATitle reports whether a process is a child of the keeper that names no service. Servers such as nginx write a
+// title over their environment.
+func (w NodeWorld) runsUnderATitle(pid int) bool {
+	return slices.ContainsFunc(w.Processes, func(p Process) bool {
+		isKeepersChild := slices.ContainsFunc(w.Processes, func(parent Process) bool { return parent.PID == p.PPID && parent.isKeeper() })
+		return p.PID == pid && p.Service == "" && !p.zombie() && isKeepersChild
+	})
 }
 
 // noProcessLeft: after everything was told to end, only PID 1 is left.

@@ -80,7 +80,7 @@ func TestFoundedUnderAnotherClock(t *testing.T) {
 // returnToThePresent founds a cluster under another clock, and goes on with this program under the right one. A worker and a
 // laptop are off meanwhile. The laptop then meets a manager that it can only know by its certificate.
 func returnToThePresent(t *testing.T, founder string, offset time.Duration) {
-	c := New(t, 4, WithoutInvariants(), WithAgent(withClock(t, founder, offset)), WithAgentArgs("--https", fmt.Sprint(":", clockHTTPS)))
+	c := New(t, 4, WithAgent(withClock(t, founder, offset)), WithAgentArgs("--https", fmt.Sprint(":", clockHTTPS)))
 	first, worker, newcomer, laptop := c.Node(0), c.Node(1), c.Node(2), c.Node(3)
 	onLaptop := func(line string) Result {
 		return laptop.Exec(t.Context(), "/bin/sh", "-c", "PATH="+binDir+":$PATH; export HOME=/run/ann; mkdir -p $HOME; "+line)

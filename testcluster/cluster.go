@@ -89,7 +89,7 @@ func WithFirstArgs(args ...string) Option {
 	return func(c *config) { c.first = append(c.first, args...) }
 }
 
-// WithoutInvariants leaves out the check at the end of the test.
+// WithoutInvariants leaves out all checks at the end, as a benchmark does. A test should name the rule that it breaks: see WithoutRule.
 func WithoutInvariants() Option { return func(c *config) { c.invariants = false } }
 
 // WithoutRule leaves out one rule of Invariants; a comment must say why.
@@ -98,8 +98,8 @@ func WithoutRule(rule string) Option { return func(c *config) { c.ignored[rule] 
 // WithOvertaking says that the test deploys again before the last deployment has settled.
 func WithOvertaking() Option { return func(c *config) { c.overtaking = true } }
 
-// WithSystems makes the invariants check these systems instead of the one named default. No two of them may have a
-// service of the same name.
+// WithSystems makes the invariants check these systems instead of the one named default. They find all other systems that
+// are deployed by themselves, unless the agents are of an old release.
 func WithSystems(names ...string) Option { return func(c *config) { c.systems = names } }
 
 // WithoutCgroups leaves nodes in the cgroup of the test.

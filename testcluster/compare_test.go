@@ -40,7 +40,7 @@ distribution { pin = { web = [%q] } }`
 func TestWorseReleases_Long(t *testing.T) {
 	needs(t, "/usr/bin/curl", "/usr/bin/python3")
 	const url, quick = "http://shop.test", `update { steady = "200ms" }`
-	c := real(t, 2, WithoutInvariants())
+	c := real(t, 2)
 	n := c.Node(0)
 	deploy := func(release, node, more string) Result {
 		return n.DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(releaseModel, release, more, node), "app/web": releaseProgram}, nil))

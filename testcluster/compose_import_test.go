@@ -16,7 +16,7 @@ case $1 in volume) realpath -e "$5";; ps) echo $RUNNING;; esac' > docker; chmod 
 
 func TestComposeDataMoveIn_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := real(t, 2, WithoutInvariants())
+	c := real(t, 2)
 	p := newComposeProject(t, c.Node(0), "shop")
 	services := composeService("app", "nodes: n2", `volumes: ["./data:/old", "db:/db"]`) +
 		composeService("user", "nodes: n1", `user: "1000", volumes: ["./seed:/seed", "theirs:/theirs"]`)

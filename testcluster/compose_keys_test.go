@@ -31,7 +31,7 @@ func (p volumeProject) up(services string, args ...string) Result {
 
 func TestComposeKeysTakeEffect_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := real(t, 2, WithoutInvariants(), WithAgentArgs("--allow-owners", "/tmp/site")) // the invariants ask test services
+	c := real(t, 2, WithAgentArgs("--allow-owners", "/tmp/site"))
 	n1, n2 := c.Node(0), c.Node(1)
 	shop, front := newComposeProject(t, n1, "shop"), newComposeProject(t, n1, "front")
 	services := composeService("blog", "nodes: n2", `networks: [proxy, back], volumes: ["old:/old", "./notes.txt:/notes:rw", "/etc/localtime:/etc/localtime:ro"]`) +
@@ -57,6 +57,7 @@ func TestComposeKeysTakeEffect_Long(t *testing.T) {
 		return p.cli(append([]string{"exec", service, "--"}, get(host)...)...)
 	}
 	deployed(t, n1.Exec(t.Context(), "/bin/sh", "-c", "echo outside > /tmp/hostname; busybox httpd -p 7004 -h /tmp"))
+	defer n1.Exec(t.Context(), "/usr/bin/pkill", "-f", "httpd -p 7004")
 	outside := n1.Address().String() + ":7004"
 	Await(t, "the other project", smokeTimeout, func() error { return from(front, "proxy", "blog").Failure() })
 	says(t, from(shop, "db", "blog"), 0, "blog")
@@ -98,7 +99,7 @@ func TestComposeProjectOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	Require(t)
 	t.Parallel()
-	c := Start(t, 1, WithAgent(release.Third.Program(t)), WithAgentArgs("--allow-root"), WithoutInvariants())
+	c := Start(t, 1, WithAgent(release.Third.Program(t)), WithAgentArgs("--allow-root"))
 	p := newComposeProject(t, c.Node(0), "shop")
 	services := composeService("blog", "", `ports: ["7001:80"], networks: [proxy], volumes: ["/tmp/old:/old", "./notes.txt:/notes:rw", "/etc/localtime:/etc/localtime"]`) +
 		"networks: {proxy: {external: true}}\n"

@@ -13,7 +13,7 @@ import (
 
 func TestPublishedPortKeepsItsAddress_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := real(t, 2, WithoutInvariants()) // they ask test services
+	c := real(t, 2)
 	home := c.Node(1)
 	other := c.Node(0)
 	p := newComposeProject(t, other, "shop")
@@ -71,7 +71,7 @@ func connects(ctx context.Context, from *Node, address string) bool {
 
 func TestImageWithReplicasAdmitsOnlyItsNetworks_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	c := real(t, 2, WithoutInvariants()) // they ask test services
+	c := real(t, 2)
 	p := newShopWithDatabase(t, c.Node(0))
 	deployed(t, p.up(`  app: &app {image: ./psql.tar, command: sleep 1d, stop_signal: SIGKILL, environment: {PGPASSWORD: $PASSWORD},
     healthcheck: {test: "true", interval: 1s}, deploy: {update_config: {monitor: 1ms}}}

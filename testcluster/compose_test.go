@@ -37,7 +37,7 @@ secrets: {key: {environment: DB_PASSWORD}}
 
 func TestCompose_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc")
-	c := real(t, 1, WithoutInvariants()) // they ask test services
+	c := real(t, 1)
 	p := newVolumeProject(t, c.Node(0), "my-shop")
 	p.write(".env", "DB_PASSWORD=hush-one\n")
 	p.write("first/.env", "PRIVATE=1\n")

@@ -10,7 +10,7 @@ import (
 // The agent's control group is empty between two agents. Moving the agent out of it makes that moment last.
 func TestAgentReturnsAfterAContainerBeganWithoutIt_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := real(t, 2, WithoutInvariants())
+	c := real(t, 2)
 	n, dir := c.Node(1), t.TempDir()
 	makeImage(t, isolationImage, dir)
 	deploy := func(script string) {

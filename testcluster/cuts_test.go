@@ -107,7 +107,7 @@ func (p counter) awaitCut(since time.Time, copies int) (files string) {
 //ci:core
 func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	c := real(t, 3, WithoutInvariants()) // they ask test services
+	c := real(t, 3)
 	p := counter{newShopWithDatabase(t, c.Node(0))}
 	const onLast, anywhere = "placement: {nodes: [n3]}", ""
 	const copied = "copies: 3, backups: {second_copy: false}"

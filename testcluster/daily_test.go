@@ -96,7 +96,7 @@ func TestDailyCommands_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
 	Require(t)
 	t.Parallel()
-	c, dir := New(t, 3, WithoutInvariants()), writeModel(t, map[string]string{"services.hcl": dailyModel}, nil)
+	c, dir := New(t, 3), writeModel(t, map[string]string{"services.hcl": dailyModel}, nil)
 	n, w := c.Node(0), workplace{t, c.Node(2)}
 	n.Start()
 	c.Node(1).Start()

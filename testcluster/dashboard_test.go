@@ -72,7 +72,8 @@ service "broken" {
 // TestDashboard_Long prepares a cluster for the steps in internal/dashboard/test/dashboard.js.
 func TestDashboard_Long(t *testing.T) {
 	b := newBrowser(t)
-	c := real(t, 3, WithoutInvariants(), WithAgentArgs("--https", dashboardHTTPS, "--attribute", "rack="+dashboardMarkup))
+	endsWithoutQuorum := WithoutRule(RuleState)
+	c := real(t, 3, endsWithoutQuorum, WithAgentArgs("--https", dashboardHTTPS, "--attribute", "rack="+dashboardMarkup))
 	n := c.Node(0)
 	c.AwaitVoters(3)
 	model := func(text string) string { return writeModel(t, map[string]string{"services.hcl": text}, nil) }

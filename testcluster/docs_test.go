@@ -58,7 +58,7 @@ func runs(b pages.Block) bool {
 // follow does what a page says, in order, on three nodes. They form a cluster unless the page makes one.
 func follow(t *testing.T, root string, blocks []pages.Block) {
 	founds := func(b pages.Block) bool { return runs(b) && strings.Contains(b.Text, "isonomia agent --bootstrap") }
-	c := New(t, 3, WithoutInvariants())
+	c := New(t, 3)
 	if !slices.ContainsFunc(blocks, founds) {
 		c.Start()
 		c.AwaitMembers(3)

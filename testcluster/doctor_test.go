@@ -40,7 +40,7 @@ func awaitFindings(t *testing.T, n *Node, script string, want ...string) {
 }
 
 func TestDoctor_Long(t *testing.T) {
-	c := real(t, 2, WithoutInvariants(), WithAgentArgs("--attribute", "note=canary-attribute"))
+	c := real(t, 2, WithAgentArgs("--attribute", "note=canary-attribute"))
 	n1, n2 := c.Node(0), c.Node(1)
 	const member = doctorCommand + "--data " + dataDir
 	t.Run("sound", func(t *testing.T) {

@@ -32,7 +32,7 @@ func TestDriverOnDRBD(t *testing.T) {
 // TestMirrorSetUp_Long: a mirror is refused until two nodes have DRBD, and a node that is removed keeps nothing of it in its kernel.
 func TestMirrorSetUp_Long(t *testing.T) {
 	t.Parallel()
-	c := New(t, 2, WithFakeDRBD(), WithoutInvariants()) // it ends with half a mirror
+	c := New(t, 2, WithFakeDRBD())
 	first := c.Node(0)
 	second := c.Node(1)
 	module := second.machine.etc + fakeDRBDDir + "/proc/drbd"
@@ -64,4 +64,5 @@ func TestMirrorSetUp_Long(t *testing.T) {
 		}
 		return left.Failure()
 	})
+	second.AwaitExit(smokeTimeout)
 }

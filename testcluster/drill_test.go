@@ -171,7 +171,7 @@ busybox printf 'Content-Type: text/plain\r\n\r\n'
 
 func TestDrillOfAnApplication_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	n := real(t, 2, WithoutInvariants()).Node(0) // the invariants ask test services
+	n := real(t, 2).Node(0)
 	p := newComposeProject(t, n, "default")
 	p.write("page", drilledPage)
 	deployed(t, p.up(fmt.Sprintf(drilledProject, "")))

@@ -15,7 +15,7 @@ import (
 // the leader loses first its agent and then its power.
 func TestHostUnreachable_Long(t *testing.T) {
 	needs(t, "/usr/bin/curl", "/usr/bin/python3")
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3)
 	c.AwaitVoters(3)
 	ca := useACME(t, c)
 	ca.Intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {

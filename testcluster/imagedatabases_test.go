@@ -89,7 +89,7 @@ mariadb -uroot -e "CREATE DATABASE shop; CREATE TABLE shop.t (v text); SET PASSW
 
 func TestDatabasesInImages_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc")
-	n := real(t, 1, WithoutInvariants()).Node(0) // they ask test services
+	n := real(t, 1).Node(0)
 	for name, db := range map[string]imageDatabase{"postgresql": postgreSQLImage, "mariadb": mariaDBImage, "redis": redisImage} {
 		t.Run(name, func(t *testing.T) { db.isDatabase(newVolumeProject(t, n, name)) })
 	}

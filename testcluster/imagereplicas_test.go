@@ -110,7 +110,7 @@ func (p shopWithDatabase) convertsThroughACrash(line string) {
 
 func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	c := real(t, 3, WithoutInvariants()) // they ask test services
+	c := real(t, 3)
 	p := newShopWithDatabase(t, c.Node(0))
 	deployed(t, p.with("", ""))
 	p.adds("a", "a")
@@ -152,7 +152,7 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 
 func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	p := newShopWithDatabase(t, real(t, 1, WithoutInvariants()).Node(0))
+	p := newShopWithDatabase(t, real(t, 1).Node(0))
 	const line = `x-isonomia: {database: {replicas: 0}, backups: {verify: [sh, -c, "psql -U shop -Atc 'TABLE t' | grep b"]}}`
 	deployed(t, p.with(line, ""))
 	p.adds("a", "a")
@@ -201,7 +201,7 @@ func TestImageWithReplicasOfARelease_Long(t *testing.T) {
 }
 
 func imageWithReplicasOfARelease(t *testing.T, r release.Release) {
-	c := released(t, r, WithoutInvariants()) // they ask test services
+	c := released(t, r)
 	p := newShopWithDatabase(t, c.Node(0))
 	deployed(t, p.with(withReplica, ""))
 	p.awaitPair("")

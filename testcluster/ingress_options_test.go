@@ -66,7 +66,7 @@ func TestIngressOptions_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	const url = "http://shop.test"
-	c := New(t, 2, WithoutInvariants())
+	c := New(t, 2)
 	n, other := c.Node(0), c.Node(1)
 	outside := n.Address().String() + ":8099"
 	n.Start(WithArgs("--allow-upstream", outside))

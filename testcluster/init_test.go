@@ -75,7 +75,7 @@ func nameNodes(c *Cluster) {
 func TestFirstDeploy_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	c := New(t, 3, WithoutInvariants()) // they look at system default
+	c := New(t, 3)
 	n := c.Node(0)
 	n.Start()
 	c.Node(1).Start()

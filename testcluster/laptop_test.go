@@ -16,7 +16,7 @@ import (
 func TestLaptop_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	c := New(t, 5, WithoutInvariants())
+	c := New(t, 5)
 	first, fourth, laptop := c.Node(0), c.Node(3), c.Node(4)
 	first.Start()
 	const prelude = "set -e; PATH=" + binDir + ":$PATH; export HOME=/run/ann; mkdir -p $HOME; cd; "
@@ -70,6 +70,7 @@ func TestLaptop_Long(t *testing.T) {
 		return nil
 	})
 	deployed(t, sh("isonomia remove --yes "+asked.Node.Node)) // no node removes itself
+	c.NodeNamed(asked.Node.Node).AwaitExit(smokeTimeout)
 	if known := sh("isonomia context list | grep prod").Stdout; !strings.Contains(known, "current") || strings.Count(known, ":7878") != 2 {
 		t.Errorf("two managers are left, and the login has: %s", known)
 	}

@@ -63,7 +63,7 @@ func (a *layeredApp) layer(files map[string][]byte) v1.Layer {
 
 func newLayeredApp(t testing.TB, files map[string][]byte) *layeredApp {
 	t.Helper()
-	c := New(t, 1, WithAgentArgs("--allow-root"), WithoutInvariants()) // they ask test services
+	c := New(t, 1, WithAgentArgs("--allow-root"))
 	a := &layeredApp{t: t, node: c.Node(0), name: fmt.Sprintf("%s:%d/app", ObserverHost, registryPort)}
 	a.node.Start()
 	c.AwaitMembers(1)

@@ -68,7 +68,7 @@ func TestPrometheus_Long(t *testing.T) {
 	if err != nil {
 		testkit.Missing(t, "needs prometheus: %v", err)
 	}
-	c := New(t, 3, WithoutInvariants())
+	c := New(t, 3, WithoutRule(RuleState)) // it ends without a quorum
 	m := &monitored{Cluster: c, n1: c.Node(0)}
 	c.SetHosts(map[string]netip.Addr{"n1": m.n1.Address()})
 	m.n1.Start(WithArgs("--https", ":7443"))

@@ -37,7 +37,7 @@ type notesSite struct {
 
 func startNotesSite(t *testing.T, extension string) notesSite {
 	needs(t, "/usr/*bin/runc", "/usr/*bin/mkfs.xfs")
-	return deployNotes(t, real(t, 3, WithFakeDRBD(), WithoutInvariants()), extension) // they ask test services
+	return deployNotes(t, real(t, 3, WithFakeDRBD()), extension)
 }
 
 func deployNotes(t *testing.T, c *Cluster, extension string) notesSite {

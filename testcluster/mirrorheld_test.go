@@ -50,7 +50,7 @@ ingress "localhost" {
 
 func TestHeldWritesCostNoProcessAndNoRequest_Long(t *testing.T) {
 	needs(t, "/usr/bin/python3", "/usr/sbin/mkfs.xfs")
-	c := real(t, 3, WithoutInvariants(), WithFakeDRBD()) // the invariants ask test services
+	c := real(t, 3, WithFakeDRBD())
 	c.AwaitVoters(3)
 	deployed(t, c.Node(0).DeployDir(writeModel(t, map[string]string{"services.hcl": heldModel, "web/web.py": heldProgram}, nil)))
 	var primary *Node

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -96,10 +97,16 @@ func (c *Cluster) ask(o *Observation) string {
 
 // all returns a node's status of all systems, as if they were one.
 func (c *Cluster) all(ctx context.Context, n *Node) (all Status, err error) {
-	for i, name := range c.config.systems {
-		s, err := n.api.Status(ctx, name, true)
+	names := slices.Clone(c.config.systems)
+	for i := 0; i < len(names); i++ {
+		s, err := n.api.Status(ctx, names[i], true)
 		if err != nil {
 			return all, err
+		}
+		for _, other := range slices.Concat(s.Systems, s.Others) {
+			if !slices.Contains(names, other) {
+				names = append(names, other)
+			}
 		}
 		if i > 0 {
 			s.Instances = append(all.Instances, s.Instances...)
@@ -157,7 +164,9 @@ func litter(h *host, dir string, files *[]File) error {
 		socket := d.Type()&os.ModeSocket != 0
 		// A promoted PostgreSQL keeps the last segment of the former timeline under such a name.
 		lastSegment := filepath.Base(filepath.Dir(path)) == "pg_wal" && strings.HasSuffix(path, ".partial")
-		if socket || isTemporary(d.Name()) && !lastSegment {
+		// A mirror's helpers outlive the keeper, and end only by a signal. Their successors replace the sockets.
+		ofAMirror := filepath.Ext(path) == ".relay" || filepath.Ext(path) == ".syncer"
+		if socket && !ofAMirror || isTemporary(d.Name()) && !lastSegment {
 			*files = append(*files, File{Path: inside, Socket: socket})
 		}
 		return nil
@@ -170,7 +179,7 @@ func isTemporary(name string) bool {
 }
 
 // Service lists the processes of a service, without their children. It leaves out children of the agent, which are
-// health checks: services are children of the keeper.
+// health checks: services are children of the keeper. Of a container it lists only process 1, and not those of exec.
 func (w NodeWorld) Service(name string) (roots []Process) {
 	byPID := map[int]Process{}
 	for _, p := range w.Processes {
@@ -181,7 +190,7 @@ func (w NodeWorld) Service(name string) (roots []Process) {
 		if parent.Service == "" && byPID[parent.PPID].Service == name { // PostgreSQL's children overwrite their environment with a title
 			continue
 		}
-		if p.Service == name && !p.zombie() && parent.Service != name && !parent.isAgent() {
+		if p.Service == name && !p.zombie() && p.InnerPID <= 1 && parent.Service != name && !parent.isAgent() {
 			roots = append(roots, p)
 		}
 	}

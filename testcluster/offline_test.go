@@ -156,7 +156,7 @@ func TestThawsAfterAPause_Long(t *testing.T) {
 
 // TestForcedTakeOver_Long: a person takes a state without a lease from a node that is only cut off.
 func TestForcedTakeOver_Long(t *testing.T) {
-	c := real(t, 2, WithoutInvariants()) // it has two writers, as the person was told
+	c := real(t, 2, WithoutRule(RuleHolder)) // the owner forces a second writer
 	voter := c.WaitLeader()
 	holder := c.Node(1 - voter.index)
 	for _, pin := range [][]string{{holder.Name}, nil} {

@@ -54,7 +54,7 @@ func TestIPv6BehindNAT_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	const first, private, public = "fd20::1", "fd20::2", "fd20::99"
-	c := New(t, 2, WithAgentArgs("--bind", defaultBind), WithoutInvariants()) // the observer has no IPv6
+	c := New(t, 2, WithAgentArgs("--bind", defaultBind))
 	n1, n2 := c.Node(0), c.Node(1)
 	for n, ip := range map[*Node]string{n1: first, n2: private} {
 		configureNetwork(t, n, "ip -4 addr flush dev eth0; ip addr add "+ip+"/64 dev eth0 nodad")

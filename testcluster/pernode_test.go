@@ -36,7 +36,7 @@ func (v *visited) awaitAnswersFrom(processes int) {
 
 // TestPerNode_Long scales and updates siblings under load, and then kills one.
 func TestPerNode_Long(t *testing.T) {
-	c := real(t, 1, WithoutInvariants()) // they want one process of a service on a node
+	c := real(t, 1)
 	web := func(perNode int, version string) Model {
 		return Model{Services: []Service{{Name: "web", Version: version, Extra: fmt.Sprintf("%s  per_node = %d\n", quick, perNode)}}}
 	}

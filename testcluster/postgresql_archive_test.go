@@ -50,7 +50,7 @@ func cliSays(t *testing.T, n *Node, succeeds bool, want string, args ...string) 
 func TestDroppedTableFromRemote_Long(t *testing.T) {
 	t.Parallel()
 	needs(t, postgresPrograms)
-	c := Start(t, 1, WithoutInvariants())
+	c := Start(t, 1)
 	n := c.Node(0)
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
 	key := addSiteRemote(t, n)
@@ -105,7 +105,7 @@ func TestServerGoesBackAndForth_Long(t *testing.T) {
 func TestArchiveTrouble_Long(t *testing.T) {
 	t.Parallel()
 	needs(t, postgresPrograms)
-	n := Start(t, 1, WithoutInvariants()).Node(0)
+	n := Start(t, 1).Node(0)
 	model := carriedModel(t, carrierService("")+carriedClient)
 	deployed(t, n.DeployDir(model))
 	awaitChains(t, n, 1)
@@ -175,7 +175,7 @@ func TestChainOutlivesPrimary_Long(t *testing.T) {
 func TestChainsExpire_Long(t *testing.T) {
 	t.Parallel()
 	needs(t, postgresPrograms)
-	c := Start(t, 3, WithoutInvariants())
+	c := Start(t, 3)
 	n := c.Node(0)
 	addSiteRemote(t, n)
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("state {\n every = \"20s\"\n keep = 1\n copies = 2\n}")+carriedClient)))
@@ -204,7 +204,7 @@ func TestChainsExpire_Long(t *testing.T) {
 func TestArchiveOnAWorker_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	t.Parallel()
-	c := New(t, 2, WithoutInvariants())
+	c := New(t, 2)
 	n := c.Node(0)
 	n.Start()
 	token, err := n.CreateToken("--role", "worker")

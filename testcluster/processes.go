@@ -19,7 +19,8 @@ type Process struct {
 	State     string
 	Args      []string
 	Program   string // the file that it runs, as the node sees it; empty if it may not be known
-	Service   string // its ISONOMIA_SERVICE; empty: no part of a service
+	Service   string // its ISONOMIA_SERVICE; empty: no part of a service, or it has written a title over its environment
+	InnerPID  int    // as its container numbers it; 0 outside a container
 }
 
 func (p Process) String() string {
@@ -103,6 +104,11 @@ func readProcess(dir string) (Process, error) {
 	if err != nil {
 		return p, err
 	}
+	status, err := os.ReadFile(filepath.Join(dir, "status"))
+	if err != nil {
+		return p, err
+	}
+	p.InnerPID = innerPID(string(status))
 	p.Args = splitNul(cmdline)
 	p.Program, _ = os.Readlink(filepath.Join(dir, "exe")) // kernel threads have none
 	for _, kv := range splitNul(environ) {
@@ -111,6 +117,18 @@ func readProcess(dir string) (Process, error) {
 		}
 	}
 	return p, nil
+}
+
+// innerPID reads the line NSpid of a process's status, which has one number for each pid namespace from the node's inwards.
+func innerPID(status string) int {
+	_, rest, _ := strings.Cut(status, "\nNSpid:")
+	line, _, _ := strings.Cut(rest, "\n")
+	numbers := strings.Fields(line)
+	if len(numbers) < 2 {
+		return 0
+	}
+	pid, _ := strconv.Atoi(numbers[len(numbers)-1]) // the kernel writes numbers
+	return pid
 }
 
 // parseStat reads `PID (NAME) STATE PPID ...`; NAME may contain anything.

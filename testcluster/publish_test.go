@@ -53,7 +53,7 @@ ingress "Shop.test" {
 func TestPublish_Long(t *testing.T) {
 	needs(t, "/usr/bin/curl", "/usr/bin/python3")
 	const url = "http://shop.test"
-	c := real(t, 2, WithoutInvariants())
+	c := real(t, 2)
 	n, other := c.Node(0), c.Node(1)
 	deploy := func(text string, args ...string) Result {
 		return n.DeployDir(writeModel(t, map[string]string{"services.hcl": text}, nil), args...)

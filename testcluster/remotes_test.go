@@ -48,7 +48,7 @@ service "ledger" {
 
 // A site comes back from a locked bucket that was wiped with its own login, and from an SFTP server.
 func TestRecoverFromServers_Long(t *testing.T) {
-	c := real(t, 1, WithoutInvariants())
+	c := real(t, 1)
 	s3, sftp, replaced := remotetest.SeaweedFS(t), remotetest.SSHD(t), remotetest.SSHD(t)
 	var sshd atomic.Value
 	sshd.Store(sftp.URL.Host)
@@ -84,7 +84,7 @@ func TestRecoverFromServers_Long(t *testing.T) {
 		t.Fatal("the bucket was empty")
 	}
 	for name, from := range map[string][]string{"bucket": {bucket.String()}, "box": append([]string{box.String()}, sftp.Flags...)} {
-		c = Start(t, 1, WithoutInvariants())
+		c = Start(t, 1)
 		connect()
 		says(t, run(append([]string{"recover", "--yes", "--recovery-key-file", key, "--from"}, from...)...), 0, "Recovered 1 system")
 		if got, err := os.ReadFile(entries()); !bytes.Equal(got, data) {

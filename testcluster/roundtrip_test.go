@@ -11,7 +11,7 @@ import (
 
 func TestMembersAreMeasured_Long(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 2, WithoutInvariants())
+	c := Start(t, 2)
 	await := func(what string, right func(other api.Member) bool) {
 		Await(t, what, ReadyTimeout, func() error {
 			var list []api.Member

@@ -61,7 +61,7 @@ func TestRuntimes_Long(t *testing.T) {
 }
 
 func runsContainers(t *testing.T, runtime string) {
-	n := real(t, 1, WithoutInvariants()).Node(0) // the invariants ask test services
+	n := real(t, 1).Node(0)
 	version := n.Exec(t.Context(), "/bin/sh", "-ec", onlyRuntime, runtime)
 	deployed(t, version)
 	t.Log(strings.SplitN(version.Stdout, "\n", 2)[0])
@@ -107,7 +107,7 @@ func runtimesInUse(t *testing.T, n *Node) string {
 func TestRuntimesAreTried_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/usr/bin/crun", "/bin/busybox")
 	t.Parallel()
-	n := New(t, 1, WithoutInvariants()).Node(0) // they ask test services
+	n := New(t, 1).Node(0)
 	shell := func(script string) Result { return n.Exec(t.Context(), "/bin/sh", "-ec", script) }
 	doctorSays := func(text string) {
 		t.Helper()

@@ -14,7 +14,7 @@ import (
 
 // TestScreenTellsTheTruth_Long follows a system that is not the default one through the death of a node and a power failure.
 func TestScreenTellsTheTruth_Long(t *testing.T) {
-	c := real(t, 3, WithoutInvariants()) // it ends without a quorum
+	c := real(t, 3, WithoutRule(RuleState)) // it ends without a quorum
 	c.AwaitVoters(3)
 	n1 := c.Node(0)
 	shows := func(command string, parts ...string) {

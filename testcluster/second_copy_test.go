@@ -17,7 +17,7 @@ import (
 // The same file is deployed by a release, and after the upgrade as a new project. Only that one gets the defaults.
 func TestNewProjectOutlivesItsMachine_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := released(t, release.Fourth, WithoutInvariants()) // they ask test services
+	c := released(t, release.Fourth)
 	services := composeService("web", "", `volumes: ["uploads:/kept"]`) + composeService("db", "", `volumes: ["/kept"]`) + "volumes: {uploads: }\n"
 	old := newComposeProject(t, c.Node(0), "old")
 	deployed(t, old.up(services))

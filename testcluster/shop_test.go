@@ -14,7 +14,7 @@ const shopURL = "https://shop.localhost"
 // TestShop_Long deploys examples/shop, orders something, takes a snapshot, drills the database, and drains its node.
 func TestShop_Long(t *testing.T) {
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
-	c := real(t, 3, WithoutInvariants()) // they look at system default
+	c := real(t, 3)
 	deployed(t, c.Node(0).DeployDir("../examples/shop"))
 	awaitSite(t, c.Node(0), shopURL, "0 sent")
 	awaitSite(t, c.Node(1), shopURL, "0 sent")

@@ -38,7 +38,7 @@ func replaceSite(t *testing.T, old *Cluster, nodes int) *Cluster {
 		n.PowerOff()
 		n.Wipe()
 	}
-	c := New(t, nodes, WithoutInvariants())
+	c := New(t, nodes)
 	for i, n := range c.Nodes() {
 		n.Name = fmt.Sprint("m", i+1)
 	}
@@ -92,7 +92,7 @@ distribution { pin = { notes = [%q] } }`
 
 //ci:core
 func TestRecoverSite_Long(t *testing.T) {
-	old := real(t, 1, WithoutInvariants())
+	old := real(t, 1)
 	n := old.Node(0)
 	deploy := func(system string) {
 		setSiteSecret(t, n, system, "of-"+system)
@@ -178,7 +178,7 @@ func TestRecoverSite_Long(t *testing.T) {
 func TestRecoveredSiteCannotCommit_Long(t *testing.T) {
 	t.Parallel()
 	needs(t, postgresPrograms)
-	c := Start(t, 2, WithoutInvariants())
+	c := Start(t, 2)
 	n := c.Node(0)
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1\nstrict = true"))))
 	key := addSiteRemote(t, n)
@@ -211,7 +211,7 @@ distribution { pin = { canary7f3a = ["n3"] } }`
 
 func TestRecoverShop_Long(t *testing.T) {
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3)
 	n := c.Node(0)
 	order := func(url, want string) {
 		t.Helper()

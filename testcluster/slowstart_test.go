@@ -29,7 +29,7 @@ service "web" {
 
 func TestMigratingContainerOutlastsItsRetries_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	n, dir := real(t, 1, WithoutInvariants()).Node(0), t.TempDir()
+	n, dir := real(t, 1).Node(0), t.TempDir()
 	makeImage(t, isolationImage, dir)
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": `
 service "web" {
@@ -51,7 +51,7 @@ service "web" {
 
 func TestReadinessWithoutACheck_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	n, dir := real(t, 1, WithoutInvariants()).Node(0), t.TempDir()
+	n, dir := real(t, 1).Node(0), t.TempDir()
 	makeImage(t, isolationImage, dir)
 	version := func(script string) string {
 		return writeModel(t, map[string]string{"services.hcl": `

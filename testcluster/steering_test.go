@@ -143,7 +143,7 @@ func (s steeredSite) awaitRecords(knot *dnstest.Knot, ttl time.Duration, nodes .
 // TestRecordsFollowTheNodes_Long moves a site in from another server. Then its leader loses power while the key is wrong, and a node leaves.
 func TestRecordsFollowTheNodes_Long(t *testing.T) {
 	const ttl = 5 * time.Second
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3)
 	c.AwaitVoters(3)
 	first := c.WaitLeader()
 	home, leaving := c.Node((first.index+1)%3), c.Node((first.index+2)%3)
@@ -192,7 +192,7 @@ func TestRecordsFollowTheNodes_Long(t *testing.T) {
 
 // TestFloatingAddresses_Long takes the holder's agent, its cable and its power. A stranger has one of the addresses at first.
 func TestFloatingAddresses_Long(t *testing.T) {
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3, WithoutRule(RuleState)) // it ends without a quorum
 	c.AwaitVoters(3)
 	home, both := c.Node(2), []string{floating4, floating6}
 	// An address goes to the node that is first to serve. With one candidate at a time, both take the same way.

@@ -26,7 +26,7 @@ func TestMirrorOfARelease_Long(t *testing.T) {
 }
 
 func mirrorOfARelease(t *testing.T, r release.Release) {
-	p := deployNotes(t, released(t, r, WithFakeDRBD(), WithoutInvariants()), "mirror: true")
+	p := deployNotes(t, released(t, r, WithFakeDRBD()), "mirror: true")
 	p.awaitPair()
 	p.note("", "saved")
 	deployed(t, p.cli("snapshot"))

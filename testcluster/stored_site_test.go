@@ -55,8 +55,8 @@ func TestSiteOfARelease_Long(t *testing.T) {
 }
 
 func siteOfARelease(t *testing.T, r release.Release) {
-	must(t, agentOnce)                       // before the load begins
-	c := released(t, r, WithoutInvariants()) // they ask test services
+	must(t, agentOnce) // before the load begins
+	c := released(t, r)
 	s := &storedSite{t: t, c: c, n: c.Node(0), primary: c.Node(1), replica: c.Node(2)}
 	for _, step := range []struct {
 		name string
@@ -274,7 +274,7 @@ func (s *storedSite) recoverElsewhere() {
 	for _, n := range s.c.Nodes() {
 		n.PowerOff()
 	}
-	s.c = Start(s.t, 1, WithoutInvariants())
+	s.c = Start(s.t, 1)
 	s.n, s.volumes.node, s.rows = s.c.Node(0), s.c.Node(0), s.rowsInBackup
 	s.fromRemote("recover", "--backup", s.backup, "--yes")
 	s.addRow()

@@ -12,7 +12,7 @@ import (
 func TestPinKeepsDataOffAWorker_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	t.Parallel()
-	c := New(t, 3, WithoutInvariants())
+	c := New(t, 3)
 	first, second, worker := c.Node(0), c.Node(1), c.Node(2)
 	first.Start()
 	token, err := first.CreateToken()
@@ -54,4 +54,6 @@ func TestPinKeepsDataOffAWorker_Long(t *testing.T) {
 	deployed(t, cli(t, first, "remove", second.Name, "--yes"))
 	setSecret(t, first, "canary") // at once, as remove advises
 	addItem(t, first, 1000)
+	worker.AwaitExit(smokeTimeout)
+	second.AwaitExit(smokeTimeout)
 }

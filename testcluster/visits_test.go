@@ -15,7 +15,7 @@ import (
 // TestClosedNodeGetsNoRecord_Long closes the leader, which passes its own firewall.
 func TestClosedNodeGetsNoRecord_Long(t *testing.T) {
 	const ttl = 5 * time.Second
-	c := real(t, 3, WithoutInvariants())
+	c := real(t, 3)
 	c.AwaitVoters(3)
 	closed := c.WaitLeader()
 	home, other := c.Node((closed.index+1)%3), c.Node((closed.index+2)%3)
@@ -34,7 +34,7 @@ func TestClosedNodeGetsNoRecord_Long(t *testing.T) {
 }
 
 func TestRedirectLoopIsAProblem_Long(t *testing.T) {
-	c := real(t, 1, WithoutInvariants())
+	c := real(t, 1)
 	s := steeredSite{t: t, c: c, runsOn: []string{"n1"}, ingress: `tls = "off"`}
 	const edge = "10.20.1.60"
 	s.useKnot(time.Minute, "shop 60 A "+edge)
@@ -50,7 +50,7 @@ func TestRedirectLoopIsAProblem_Long(t *testing.T) {
 // TestNodeIsFoundBehindNAT_Long translates the public address on the node, in place of a cloud's router.
 func TestNodeIsFoundBehindNAT_Long(t *testing.T) {
 	const public = "203.0.113.7"
-	c := real(t, 1, WithoutInvariants())
+	c := real(t, 1)
 	n := c.Node(0)
 	s := steeredSite{t: t, c: c, runsOn: []string{n.Name}}
 	_, dns := s.useKnot(time.Minute, "shop 60 A "+public)

@@ -162,7 +162,7 @@ func (p volumeProject) prints(service, script, want string) {
 }
 
 func TestVolumes_Long(t *testing.T) {
-	c := real(t, 3, WithoutInvariants()) // they ask test services
+	c := real(t, 3)
 	t.Run("own", func(t *testing.T) { ownVolumeStays(newVolumeProject(t, c.Node(0), "own")) })
 	t.Run("shared", func(t *testing.T) { sharedVolumesTravel(newVolumeProject(t, c.Node(0), "default"), c) })
 }
