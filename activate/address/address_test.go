@@ -663,9 +663,8 @@ func ownNamespace(t *testing.T) (inside bool) {
 		})
 		return true
 	}
-	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		testkit.Missing(t, "needs root and iproute2")
-	}
+	testkit.NeedNamespaces(t)
+	testkit.NeedPrograms(t, "ip")
 	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "OWN_NAMESPACE=yes")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}

@@ -16,9 +16,7 @@ import (
 )
 
 func TestStoreLeavesTheMachineAlone(t *testing.T) {
-	if !CanView() {
-		testkit.Missing(t, "the right to mount")
-	}
+	testkit.NeedNamespaces(t)
 	with := func(name string) string {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {

@@ -17,9 +17,7 @@ import (
 // files cannot have another owner.
 func TestRoot(t *testing.T) {
 	t.Parallel()
-	if !CanView() {
-		testkit.Missing(t, "needs root that may mount")
-	}
+	testkit.NeedOverlays(t)
 	dir := t.TempDir()
 	outside := filepath.Join(dir, "outside")
 	for _, name := range []string{"outside", "files/etc", "work/upper/etc", "tmp", "volume", "home"} {

@@ -76,9 +76,7 @@ func TestLimitsInEachMode(t *testing.T) {
 func TestViewOfAService(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, "keeper")
-	if !confine.CanView() {
-		testkit.Missing(t, "needs root that may mount")
-	}
+	testkit.NeedNamespaces(t)
 	if err := os.Chmod(filepath.Dir(b.dir), 0o755); err != nil {
 		t.Fatal(err)
 	}

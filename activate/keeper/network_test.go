@@ -14,8 +14,10 @@ import (
 func TestLargeTableSurvivesSuccession(t *testing.T) {
 	t.Parallel()
 	b, host := newBench(t, "keeper"), ownHost()
-	if works, err := b.Redirects(t.Context()); !works {
-		testkit.Missing(t, "needs root and BPF: %v", err)
+	if works, err := b.Redirects(t.Context()); err != nil {
+		t.Fatal(err)
+	} else if !works {
+		testkit.Missing(t, "needs the right to attach BPF programs to control groups")
 	}
 	server := b.server("server", host, 20001)
 	server.System, server.Floating = "shop", true

@@ -7,15 +7,12 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
 	t.Parallel()
-	if !confine.CanView() {
-		testkit.Missing(t, "needs root that may mount")
-	}
+	testkit.NeedOverlays(t)
 	r, ctx := newRig(t), t.Context()
 	must := func(err error) {
 		t.Helper()

@@ -118,9 +118,7 @@ func (r *rig) inImage(service string) activate.Instance {
 // TestImage: a program finds the files of its image, which are its own, and what a service has; two of them listen on port 80.
 func TestImage(t *testing.T) {
 	t.Parallel()
-	if !confine.CanView() {
-		testkit.Missing(t, "needs root that may mount")
-	}
+	testkit.NeedOverlays(t)
 	r := newRig(t)
 	for _, service := range []string{"a", "b"} {
 		in := r.inImage(service)

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
@@ -27,9 +26,7 @@ func withOwnEtc(t *testing.T) bool {
 		}
 		return true
 	}
-	if !confine.CanView() {
-		testkit.Missing(t, "needs root that may mount")
-	}
+	testkit.NeedNamespaces(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
 	if out, err := cmd.CombinedOutput(); err != nil {

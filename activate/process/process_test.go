@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -539,6 +540,9 @@ func TestIDs(t *testing.T) {
 // A umask is that of one process: the next one has the keeper's again.
 func TestUmask(t *testing.T) {
 	t.Parallel()
+	if err := ownthread.Run(func() error { return syscall.Unshare(syscall.CLONE_FS) }); err != nil {
+		testkit.Missing(t, "needs unshare(CLONE_FS), which Docker forbids by default: %v", err)
+	}
 	r := newRig(t)
 	for _, c := range []struct{ name, mask, want string }{{"a", "0027", "0027\n"}, {"b", "", "0022\n"}, {"c", "0", "0000\n"}} {
 		in := r.sh(c.name, "umask; exec sleep 1000")

@@ -56,9 +56,7 @@ func TestProcHidesTheUsersOtherProcesses(t *testing.T) {
 
 func TestIsolatedInBackground(t *testing.T) {
 	t.Parallel()
-	if !CanIsolate() {
-		testkit.Missing(t, "no namespaces")
-	}
+	testkit.NeedNamespaces(t)
 	own, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)

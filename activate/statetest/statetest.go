@@ -344,12 +344,10 @@ func Await(t *testing.T, what string, ok func() error) {
 // SmallDisk mounts a file system of so many bytes, which only root can; others skip.
 func SmallDisk(t *testing.T, bytes string) string {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		testkit.Missing(t, "only root can mount a small file system")
-	}
+	testkit.NeedNamespaces(t)
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+bytes, "tmpfs", dir).CombinedOutput(); err != nil {
-		testkit.Missing(t, "mount: %v: %s", err, strings.TrimSpace(string(out)))
+		t.Fatalf("mount: %v: %s", err, strings.TrimSpace(string(out)))
 	}
 	t.Cleanup(func() {
 		// A child that a parallel test has just forked holds this process's open files until its exec.

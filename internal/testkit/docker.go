@@ -13,9 +13,8 @@ import (
 // processes of its own; it shares the machine's control groups. The test is skipped without root or dockerd.
 func Docker(t testing.TB) (docker func(args ...string)) {
 	t.Helper()
-	if _, err := exec.LookPath("dockerd"); err != nil || os.Geteuid() != 0 {
-		Missing(t, "needs root and dockerd (docker.io)")
-	}
+	NeedNamespaces(t)
+	NeedPrograms(t, "dockerd")
 	dir := OpenDir(t)
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {

@@ -1,6 +1,7 @@
 package testkit
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,9 +42,8 @@ exec /lib/systemd/systemd --system --unit=default.target --show-status=no`
 // sees $INSIDE set.
 func Systemd(t testing.TB, script string) (said string, err error) {
 	t.Helper()
-	if _, err := os.Stat("/lib/systemd/systemd"); err != nil || os.Geteuid() != 0 {
-		Missing(t, "needs root and systemd")
-	}
+	NeedNamespaces(t)
+	NeedPrograms(t, "/lib/systemd/systemd")
 	dir, home := t.TempDir(), Cgroup(t) // systemd removes every empty control group that it sees, also those of other tests
 	if err := os.WriteFile(filepath.Join(dir, "command"), []byte(script), 0o644); err != nil {
 		t.Fatal(err)
@@ -60,8 +60,8 @@ func Systemd(t testing.TB, script string) (said string, err error) {
 func Cgroup(t testing.TB) *os.File {
 	t.Helper()
 	mount, err := exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET").Output()
-	if err != nil || os.Geteuid() != 0 {
-		Missing(t, "needs root and control groups of version 2")
+	if err != nil {
+		Missing(t, "needs control groups of version 2")
 	}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -70,7 +70,7 @@ func Cgroup(t testing.TB) *os.File {
 	_, below, _ := strings.Cut(string(own), "0::")
 	dir, err := os.MkdirTemp(filepath.Join(strings.TrimSpace(string(mount)), strings.TrimSpace(below)), "test-")
 	if err != nil {
-		t.Fatal(err)
+		Missing(t, "needs the right to create control groups: %v", errors.Unwrap(err))
 	}
 	f, err := os.Open(dir)
 	if err != nil {

@@ -182,12 +182,10 @@ func TestBuildThatFillsTheDisk(t *testing.T) {
 // A disk that really is full: a small tmpfs as the data directory.
 func TestBuildOnASmallDisk(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		testkit.Missing(t, "only root mounts")
-	}
+	testkit.NeedNamespaces(t)
 	dir := testkit.OpenDir(t)
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m,mode=0755"); err != nil {
-		testkit.Missing(t, "%v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	b := newBuilder(t, dir)

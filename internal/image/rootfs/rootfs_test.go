@@ -73,9 +73,7 @@ type rig struct {
 func newRig(t *testing.T) rig {
 	t.Helper()
 	t.Parallel()
-	if !confine.CanView() {
-		testkit.Missing(t, "the right to mount")
-	}
+	testkit.NeedNamespaces(t)
 	objects := must(snapshotstore.Open(t.TempDir(), snapshotstore.Options{}))
 	t.Cleanup(func() { objects.Close() })
 	return rig{&Store{Dir: t.TempDir(), Objects: objects}, t, objects}

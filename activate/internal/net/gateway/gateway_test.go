@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -33,10 +32,8 @@ func check(t testing.TB, err error) {
 
 func open(t testing.TB) *Gateway {
 	t.Helper()
+	testkit.NeedNamespaces(t)
 	ns, err := newNamespace()
-	if errors.Is(err, os.ErrPermission) {
-		testkit.Missing(t, "network namespaces need root")
-	}
 	check(t, err)
 	defer ns.Close()
 	g, err := NewSet(toLoopback{}).Open(Owner{}, ns)

@@ -48,8 +48,10 @@ type lab struct {
 }
 
 func newLab(t testing.TB) *lab {
-	if _, err := exec.LookPath("ip"); err != nil || os.Getenv(inLab) == "" {
-		testkit.Missing(t, "needs root and iproute2")
+	testkit.NeedNamespaces(t)
+	testkit.NeedPrograms(t, "ip")
+	if os.Getenv(inLab) == "" {
+		t.Fatal("TestMain could not start the tests in a network namespace")
 	}
 	l := &lab{TB: t, root: testkit.Cgroup(t).Name(), role: machine}
 	l.Hooks = New(l.root)
