@@ -20,6 +20,8 @@ const (
 	releases part = "releases" // the tests of compatibility, against every release
 	examples part = "examples" // the tests of the examples
 	dist     part = "dist"     // make dist-check
+
+	container part = "container" // the part readme under Docker
 )
 
 const (
@@ -40,7 +42,7 @@ func partsOfARun(rotation int) []part {
 
 // allParts returns what make ci-full runs. It needs no part changed, because every long test is in one of these.
 func allParts() []part {
-	return slices.Concat([]part{readme, lint}, partsWithLongTests(), []part{examples, dist})
+	return slices.Concat([]part{readme, lint}, partsWithLongTests(), []part{examples, dist, container})
 }
 
 // partsWithLongTests returns the parts that a test may name.
