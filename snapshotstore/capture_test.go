@@ -21,6 +21,7 @@ import (
 // volumeOn returns an empty directory on a new file system.
 func volumeOn(t testing.TB, kind string, bytes int64) string {
 	t.Helper()
+	testkit.NeedNamespaces(t)
 	image, at := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	sparse(t, image, bytes, nil)
 	for _, args := range [][]string{{"mkfs." + kind, "-q", image}, {"mount", "-o", "loop", image, at}} {

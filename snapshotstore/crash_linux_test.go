@@ -215,8 +215,9 @@ func afterKill(t *testing.T, dir, tree string) {
 func TestFullDiskOfState(t *testing.T) {
 	t.Parallel()
 	mnt := t.TempDir()
+	testkit.NeedNamespaces(t)
 	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})
@@ -256,8 +257,9 @@ func TestFullDiskAtEveryWriteOfRestore(t *testing.T) {
 	for _, start := range []string{"nothing", "old", "warm"} {
 		for _, limit := range []string{"size=%d", "nr_inodes=%d"} {
 			mnt := t.TempDir()
+			testkit.NeedNamespaces(t)
 			if err := unix.Mount("none", mnt, "tmpfs", 0, "size=1m,nr_inodes=300"); err != nil {
-				testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
+				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 			dest := filepath.Join(mnt, "out")
@@ -324,8 +326,9 @@ func fills(t *testing.T, s *Store, root ID, dest, limit, want string) {
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	mnt := t.TempDir()
+	testkit.NeedNamespaces(t)
 	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})

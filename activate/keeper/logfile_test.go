@@ -16,8 +16,9 @@ func TestALogLeavesTheReserveToTheServices(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20
 	dir := t.TempDir()
+	testkit.NeedNamespaces(t)
 	if err := unix.Mount("none", dir, "tmpfs", 0, "size=32m"); err != nil {
-		testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	l := newLogFile(logs.Path(dir, "a"))

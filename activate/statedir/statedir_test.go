@@ -157,8 +157,8 @@ func TestLeftovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := filepath.Join(p.kept(), "f")
-	if out, err := exec.Command("chattr", "+a", log).CombinedOutput(); err != nil {
-		testkit.Missing(t, "chattr: %v: %s", err, out)
+	if err := exec.Command("chattr", "+a", log).Run(); err != nil {
+		testkit.Missing(t, "needs the right to make a file append-only: chattr: %v", err)
 	}
 	for range 2 {
 		if err := p.Make(fill("two")); err != nil {

@@ -30,8 +30,9 @@ func TestFullThenUnmountedDisk(t *testing.T) {
 	onFileTrees(t, func(t *testing.T, server remotetest.Server) {
 		root := server.URL.Path
 		must(t, os.Mkdir(root, 0o700))
+		testkit.NeedNamespaces(t)
 		if err := syscall.Mount("tmpfs", root, "tmpfs", 0, "size=256k"); err != nil {
-			testkit.Missing(t, "mount a tmpfs: %v", err)
+			t.Fatal(err)
 		}
 		defer syscall.Unmount(root, syscall.MNT_DETACH)
 		s := server.Open(t, remote.Options{})

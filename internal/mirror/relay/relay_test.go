@@ -258,7 +258,7 @@ func TestTroubleNamesTheCause(t *testing.T) {
 
 func TestOtherUsersAreNoEnd(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "needs root")
 	}
 	asNobody := func(f func() error) {
 		must(t, ownthread.Run(func() error {

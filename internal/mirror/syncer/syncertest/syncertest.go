@@ -30,9 +30,10 @@ type Disk struct {
 
 // New skips the test on a machine that cannot mount one.
 func New(t testing.TB, dataDir string) *Disk {
+	testkit.NeedNamespaces(t)
 	d := &Disk{DataDir: dataDir, Mount: filepath.Join(t.TempDir(), "mount"), t: t}
 	if err := d.run(`mkdir "$0" && truncate -s 320M "$0.img" && mkfs.xfs -q "$0.img" && mount -o loop "$0.img" "$0" && mkdir "$0/state"`); err != nil {
-		t.Skipf("needs root, xfsprogs and a loop device: %v", err)
+		testkit.Missing(t, "needs xfsprogs and a loop device: %v", err)
 	}
 	t.Cleanup(func() {
 		_ = d.run(`fsfreeze -u "$0"`) // if it is frozen
