@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/testcluster/pages"
 )
 
@@ -58,6 +59,9 @@ func runs(b pages.Block) bool {
 // follow does what a page says, in order, on three nodes. They form a cluster unless the page makes one.
 func follow(t *testing.T, root string, blocks []pages.Block) {
 	founds := func(b pages.Block) bool { return runs(b) && strings.Contains(b.Text, "isonomia agent --bootstrap") }
+	if slices.ContainsFunc(blocks, func(b pages.Block) bool { return b.Notes["file"] != "" && strings.Contains(b.Text, `"image"`) }) {
+		testkit.NeedOverlays(t)
+	}
 	c := New(t, 3)
 	if !slices.ContainsFunc(blocks, founds) {
 		c.Start()

@@ -87,6 +87,7 @@ func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 // itself.
 func TestImages(t *testing.T) {
 	Require(t)
+	testkit.NeedOverlays(t)
 	t.Parallel()
 	c := New(t, 4)
 	for _, n := range c.Nodes()[:3] {

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // shellImage makes shell.tar in a directory, as docs/guides/IMAGES.md does.
@@ -17,6 +19,7 @@ tar -cf shell.tar config.json manifest.json layer.tar`
 
 // TestWhatANodeAllows: a service gets the capabilities and paths that its node allows. No type, setting or link gives it more.
 func TestWhatANodeAllows(t *testing.T) {
+	testkit.NeedOverlays(t)
 	c := real(t, 1, WithAgentArgs("--allow-capability", "NET_RAW", "--allow-path", "/run/media"))
 	n := c.Node(0)
 	deployed(t, n.Exec(t.Context(), "/bin/sh", "-c", "mkdir -p /run/media/films && cd /run/media && echo film > films/a && chmod -R a+rwX . && ln -s /run out"))

@@ -5,6 +5,8 @@ package testcluster
 import (
 	"os"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestAdmissionWaitsForIdleProcessors(t *testing.T) {
@@ -24,6 +26,7 @@ func TestAdmissionWaitsForIdleProcessors(t *testing.T) {
 }
 
 func TestUsageOutlastsAPowerCut(t *testing.T) {
+	testkit.Cgroup(t) // the usage is that of a control group of version 2
 	n := bare(t, 1).Node(0)
 	n.Start()
 	before := n.machine.usage()

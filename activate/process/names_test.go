@@ -26,7 +26,7 @@ func withOwnEtc(t *testing.T) bool {
 		}
 		return true
 	}
-	testkit.NeedNamespaces(t)
+	testkit.NeedOverlays(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -73,7 +73,7 @@ type rig struct {
 func newRig(t *testing.T) rig {
 	t.Helper()
 	t.Parallel()
-	testkit.NeedNamespaces(t)
+	testkit.NeedOverlays(t)
 	objects := must(snapshotstore.Open(t.TempDir(), snapshotstore.Options{}))
 	t.Cleanup(func() { objects.Close() })
 	return rig{&Store{Dir: t.TempDir(), Objects: objects}, t, objects}
