@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -40,7 +41,7 @@ var features = []struct {
 	{CodeBPF, "the kernel can steer connections", "BPF does not load", "The keeper relays connections: that is slower, and services do not see their clients' addresses.",
 		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
 	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",
-		"findmnt -t cgroup2 || sudo mount -t cgroup2 none /sys/fs/cgroup  # must be rw; needs Linux 5.14", delegated},
+		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; without one, boot with systemd.unified_cgroup_hierarchy=1", delegated},
 	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
 		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
 	{CodeClosedPorts, "services have names, and ports can be closed", "ports cannot be closed", "Other machines reach every port here. Its services cannot use names, and their connections are not encrypted.",
@@ -117,15 +118,24 @@ func (c *Containers) remedy() string {
 	return "uname -r; df -hT; findmnt -t cgroup2  # needs room in /run, --data on ext4, xfs or btrfs, and a cgroup v2 that is rw"
 }
 
+// controllerRemedy tells root how to get the controllers that limit those resources.
+func controllerRemedy(resources []string) string {
+	if slices.Equal(resources, []string{"memory"}) {
+		return "cat /proc/cmdline  # boot with cgroup_enable=memory; on Raspberry Pi OS, add that to /boot/firmware/cmdline.txt"
+	}
+	return "cat /proc/cmdline /sys/fs/cgroup/cgroup.controllers  # needs the controllers cpu, memory and pids; boot without cgroup_disable, and with cgroup_enable=memory"
+}
+
 func (j *judge) limits(m Machine) {
 	if len(m.UnlimitedResources) == 0 {
 		j.addf(CodeLimits, OK, "cgroups can limit cores, memory and tasks")
 	} else {
 		remedy := delegated
 		if m.Root {
-			remedy = "cat /sys/fs/cgroup/cgroup.controllers  # needs cpu, memory and pids; boot with cgroup_enable=memory"
+			remedy = controllerRemedy(m.UnlimitedResources)
 		}
-		j.addf(CodeLimits, Warning, "no cgroup controller limits %s", strings.Join(m.UnlimitedResources, ", ")).advise("These limits do not hold for a service as a whole.", remedy)
+		j.addf(CodeLimits, Warning, "no cgroup controller limits %s", strings.Join(m.UnlimitedResources, ", ")).
+			advise("Containers run without these limits. Other services get at most a limit for each process.", remedy)
 	}
 	if m.OpenFiles < fewOpenFiles {
 		j.addf(CodeOpenFiles, Warning, "only %d files may be open", m.OpenFiles).

@@ -523,7 +523,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	case s.IsContainer() && c.in.State.Version < state.ContainerVersion:
 		return "not all nodes support containers yet: upgrade them"
 	case s.IsContainer() && !n.RunsContainers() && !(c.in.Adapt && c.in.isThere(s, id)):
-		return "it cannot run containers: install the package runc there, or see isonomia doctor"
+		return "it cannot run containers: install the package runc there; if it has runc, isonomia doctor there names the cause"
 	case mountsNixStore(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return "its agent is not root, or may not mount: programs from the Nix store need that"
 	case !c.declares(n.Name):

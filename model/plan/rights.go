@@ -78,13 +78,17 @@ func (p *Plan) tellRights(s *state.State) []string {
 	return out
 }
 
+// limitOfTasks is what state.AttrLimits calls the limit on processes and threads.
+const limitOfTasks = "tasks"
+
 // tellUnheld returns a warning for each node that cannot enforce the resource limits of its new instances.
 func (p *Plan) tellUnheld(s *state.State) []string {
 	free := map[string]map[string]bool{} // resources, by the name of the node
 	for _, r := range p.Added {
 		held, says := s.Nodes.At(r.Node).Attributes[state.AttrLimits]
-		limits := r.Spec.Launch.Container
-		for name, hasOwnLimit := range map[string]bool{state.AttrCores: limits.CoresLimit > 0, state.AttrMemory: limits.MemoryLimit > 0} {
+		launch := r.Spec.Launch
+		ownLimits := map[string]bool{state.AttrCores: launch.Container.CoresLimit > 0, state.AttrMemory: launch.Container.MemoryLimit > 0, limitOfTasks: launch.Tasks > 0}
+		for name, hasOwnLimit := range ownLimits {
 			if says && (hasOwnLimit || r.Needs[name] > 0) && !slices.Contains(strings.Split(held, ","), name) {
 				node := s.NodeName(r.Node)
 				if free[node] == nil {
@@ -96,11 +100,9 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	}
 	var out []string
 	for _, node := range state.SortedKeys(free) {
-		why := "its agent cannot create the control groups"
+		why := "its agent has no control group that can; isonomia doctor on that node says what to do"
 		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
 			why = oldKeeper(node)
-		} else if n.Attributes[state.AttrLimits] != state.None {
-			why = "its control groups lack that controller; isonomia doctor on that node says what to do"
 		}
 		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: %s", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and "), why))
 	}

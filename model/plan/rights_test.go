@@ -53,6 +53,8 @@ func TestRootOnlyWhereItIsAllowed(t *testing.T) {
 	}
 }
 
+const noControlGroup = "its agent has no control group that can; isonomia doctor on that node says what to do"
+
 func TestNodesWithoutLimits(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
@@ -61,20 +63,20 @@ func TestNodesWithoutLimits(t *testing.T) {
 			Attributes: map[string]string{state.DataAttribute: "/data/" + n, "memory": "1000000000", "cores": "4", state.AttrLimits: limits}})
 	}
 	text := modeltest.Service("a", "instances = 2\nresources {\n memory = \"64MiB\"\n cores = 1\n}") + modeltest.Service("b", "instances = 2")
-	if p := c.Plan(text); !slices.Equal(p.Warnings, []string{"n1 cannot limit the cores and memory of services: its agent cannot create the control groups"}) {
+	if p := c.Plan(text); !slices.Equal(p.Warnings, []string{"n1 cannot limit the cores and memory of services: " + noControlGroup}) {
 		t.Errorf("warnings: %q", p.Warnings)
 	}
 }
 
-// Raspberry Pi OS boots like that. A limit counts also without a reservation.
-func TestNodeWithoutTheMemoryController(t *testing.T) {
+// A kernel may lack single controllers, as that of Raspberry Pi OS does. A limit counts also without a reservation.
+func TestNodeWithoutSomeControllers(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
 	n := c.S.Nodes.At("id-n1")
 	attributes := maps.Clone(n.Attributes)
 	attributes[state.AttrRuntime] = "runc"
-	attributes[state.AttrLimits] = "cores,tasks"
+	attributes[state.AttrLimits] = "cores"
 	c.Must(state.UpdateNode{ID: n.ID, Attributes: attributes, Host: n.Host, StateMax: n.StateMax})
 	const text = `service "web" {
   type      = "image"
@@ -83,6 +85,7 @@ func TestNodeWithoutTheMemoryController(t *testing.T) {
   run {
     memory_limit = "64MiB"
     cores_limit  = 1
+    tasks        = 20
   }
 }`
 	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: map[string]string{"web": strings.Repeat("a", 64)}}.Run()
@@ -90,7 +93,7 @@ func TestNodeWithoutTheMemoryController(t *testing.T) {
 		t.Fatal(diags)
 	}
 	p := plan.Diff(c.S, "default", m)
-	want := "n1 cannot limit the memory of services: its control groups lack that controller; isonomia doctor on that node says what to do"
+	want := "n1 cannot limit the memory and tasks of services: " + noControlGroup
 	if !slices.Equal(p.Warnings, []string{want}) {
 		t.Errorf("warnings: %q", p.Warnings)
 	}
