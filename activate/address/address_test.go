@@ -517,6 +517,12 @@ func TestConnectionsAreCounted(t *testing.T) {
 // A multipath socket cannot be in the kernel's map. It is what Go listens with unless it is told otherwise.
 func TestMultipathIsRelayed(t *testing.T) {
 	t.Parallel()
+	// CI skips this too: the machine's owner decides whether multipath TCP is on, and where it is off, Go listens with plain TCP.
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, unix.IPPROTO_MPTCP)
+	if err != nil {
+		t.Skipf("needs a kernel with multipath TCP switched on: %v", err)
+	}
+	_ = unix.Close(socket)
 	b := newBench(t)
 	b.set(0, b.start("v1", 20001, "GODEBUG=multipathtcp=1"))
 	b.expect("v1")
