@@ -125,23 +125,23 @@ func TestStaleIsPlannedAgain(t *testing.T) {
 	})
 	t.Run("yes gives up", func(t *testing.T) {
 		t.Parallel()
-		n := newDeployNode(t, []api.Error{stale, stale, stale, stale, stale})
+		n := newDeployNode(t, slices.Repeat([]api.Error{stale}, 20))
 		got := invoke(t, n.fakeNode, []string{"rollback", "--yes", "--json"})
 		got.want(t, 1)
 		wantContains(t, got.out, `"code":"stale"`)
-		if len(n.proposals) != 4 {
+		if len(n.proposals) != 16 {
 			t.Errorf("%d proposals", len(n.proposals))
 		}
 	})
 	t.Run("asks again", func(t *testing.T) {
 		t.Parallel()
-		n := newDeployNode(t, []api.Error{stale, stale, stale, stale}, settledEvents()...)
-		got := invoke(t, n.fakeNode, []string{"rollback"}, asTerminal("y\ny\ny\ny\nn\n"))
+		n := newDeployNode(t, slices.Repeat([]api.Error{stale}, 16), settledEvents()...)
+		got := invoke(t, n.fakeNode, []string{"rollback"}, asTerminal(strings.Repeat("y\n", 16)+"n\n"))
 		got.want(t, 1)
-		if asked := strings.Count(got.err, "Roll back?"); asked != 5 {
+		if asked := strings.Count(got.err, "Roll back?"); asked != 17 {
 			t.Errorf("asked %d times", asked)
 		}
-		if shown := strings.Count(got.out, "Plan for system"); shown != 5 {
+		if shown := strings.Count(got.out, "Plan for system"); shown != 17 {
 			t.Errorf("shown %d times", shown)
 		}
 	})

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	defaultReplans = 3
+	// defaultReplans lets 16 new systems be deployed at once. They all plan the same free ports, and one of them wins each round.
+	defaultReplans = 15
 	// minProposalTimeout is the time that a proposal has, however short Change.ProposalTimeout is.
 	minProposalTimeout = time.Minute
 )
@@ -35,7 +36,7 @@ type Change struct {
 	// Approve, if set, sees each plan that is not empty, and refuses it with an error. Only the approved plan can be
 	// applied. Approve may set Replace.
 	Approve func(api.Plan) error
-	// Replans is how often to plan again because somebody else deployed meanwhile. 0 means 3, negative never.
+	// Replans is how often to plan again because somebody else deployed meanwhile. 0 means 15, negative never.
 	Replans int
 	// ProposalTimeout limits the time from approval to acceptance, in which nodes copy packages, to no less than a
 	// minute. 0 means no limit.
@@ -167,7 +168,7 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 			return err
 		}
 		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
-			return amended(err, "", "others keep deploying this system; look at isonomia history and try again")
+			return amended(err, "", "others keep deploying this system, or taking its ports for other systems; look at isonomia history and try again")
 		}
 		if plans.withSecrets == nil {
 			c.note("Somebody else deployed meanwhile. Planning again.")
