@@ -40,9 +40,10 @@ const crowdedServices = `
 
 const (
 	// leakInOne keeps reading what it has, as a garbage collector does. So with swap it thrashes.
-	leakInOne   = `exec busybox awk 'BEGIN { s = "x"; for (i = 0; i < 22; i++) s = s s; for (;;) { kept[n++] = s n; if (n % 16 == 0) for (k in kept) length(kept[k]) } }'`
-	leakInMany  = `while sleep 0.1 || :; do busybox dd if=/dev/zero bs=12M count=1 | sleep 9999 & done`
-	leakInFiles = `exec busybox dd if=/dev/zero of=/data/file bs=1M`
+	leakInOne  = `exec busybox awk 'BEGIN { s = "x"; for (i = 0; i < 22; i++) s = s s; for (;;) { kept[n++] = s n; if (n % 16 == 0) for (k in kept) length(kept[k]) } }'`
+	leakInMany = `while sleep 0.1 || :; do busybox dd if=/dev/zero bs=12M count=1 | sleep 9999 & done`
+	// leakInFiles writes random bytes, because on a fast machine zeros come at 2 GB a second, which outruns the keeper.
+	leakInFiles = `exec busybox dd if=/dev/urandom of=/data/file bs=1M`
 
 	greedyBuild = `mkdir -p /tmp/greedy/app; cd /tmp/greedy; date +%N >app/version; cat >services.hcl <<END
 service "assets" {
@@ -146,8 +147,8 @@ func (c crowdedNode) largeRequest() {
 //soak:kernel
 func TestMemoryCeiling_Long(t *testing.T) {
 	Require(t)
-	withoutRace := WithAgent(must(t, agentOnce))      // the detector multiplies the agent's memory
-	c := real(t, 1, withoutRace, WithoutInvariants()) // they ask test services
+	withoutRace := WithAgent(must(t, agentOnce)) // the detector multiplies the agent's memory
+	c := real(t, 1, withoutRace)
 	limitMemory(t, c.Node(0), 640<<20)
 	n := newCrowdedNode(t, c, c.Node(0), 280<<20)
 	n.withstands("large request", "", crowdedNode.largeRequest)
