@@ -77,7 +77,7 @@ func TestComposeApps(t *testing.T) {
 	Require(t)
 	t.Setenv(RaceEnv, "0") // under the detector, packing these images takes more than ten minutes
 	images := appImages(t)
-	e := isonomiaEngine{Start(t, 3, WithoutInvariants())} // they ask test services
+	e := isonomiaEngine{Start(t, 3)}
 	docker := startDockerOn(t, e.c, images)
 	apps := eachApp(t, "docker", appsOn(docker), func(a *runningApp, t *testing.T) {
 		a.start(t)

@@ -68,7 +68,7 @@ func TestUpstreamApps(t *testing.T) {
 				l.setUp(l.engine.cluster().Node(0))
 				underDocker = l.update()
 			})
-			c := Start(t, 3, WithExt4(16<<30), WithoutInvariants()) // they ask test services
+			c := Start(t, 3, WithExt4(16<<30))
 			serveImages(t, c.Node(0), images)
 			l := app.deploy(t, isonomiaEngine{c})
 			defer l.explainFailure()

@@ -150,7 +150,7 @@ func TestImagesOfDocker(t *testing.T) {
 	soak.Only(t)
 	needs(t, "/usr/sbin/nginx", "/usr/sbin/dockerd", "/usr/bin/docker-registry")
 	Require(t)
-	c := New(t, 4, WithoutInvariants()) // they ask test services
+	c := New(t, 4)
 	for _, n := range c.Nodes()[:3] {
 		n.Start()
 	}

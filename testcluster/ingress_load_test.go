@@ -274,7 +274,7 @@ func TestNobodyNoticesInTheShop(t *testing.T) {
 	soak.Only(t)
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask")
 	// Beside other clusters, or under the race detector, two cores do not reach the rate of requests.
-	c := Start(t, 3, WithAgent(must(t, agentOnce)), WithoutInvariants()) // the invariants know only test services
+	c := Start(t, 3, WithAgent(must(t, agentOnce)))
 	ca, n, dir := useACME(t, c, loadHost), c.Node(0), t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../examples/shop")); err != nil {
 		t.Fatal(err)
