@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -159,6 +160,9 @@ func litter(h *host, dir string, files *[]File) error {
 			if dir == "/run" && inside == nodeDir {
 				return filepath.SkipDir // the disk is looked at by itself
 			}
+			if unpackedLayer.MatchString(path) {
+				return filepath.SkipDir // the makers of an image choose the names of its files
+			}
 			return nil
 		}
 		socket := d.Type()&os.ModeSocket != 0
@@ -172,6 +176,9 @@ func litter(h *host, dir string, files *[]File) error {
 		return nil
 	})
 }
+
+// unpackedLayer matches the directory of an image's layer that is complete.
+var unpackedLayer = regexp.MustCompile(`/\.layers/[0-9a-f]{64}$`)
 
 // isTemporary reports whether a file is temporary by its name, and should be gone.
 func isTemporary(name string) bool {
