@@ -20,7 +20,7 @@ var (
 	ErrWrongCluster = errors.New("belongs to another cluster")
 	// ErrUnauthorized: one side does not accept the other as a member.
 	ErrUnauthorized = errors.New("not accepted as a member")
-	// ErrUnknownPerson: a worker carries nothing for that key.
+	// ErrUnknownPerson: a worker carries nothing for that key, or a manager has refused it during the handshake.
 	ErrUnknownPerson = errors.New("it knows no person with this key")
 	// ErrImpostor: a different node answered at the address.
 	ErrImpostor = errors.New("another node answers there")

@@ -18,6 +18,9 @@ import (
 // maxVisits is how many connections one person may have; more are closed, the oldest first.
 const maxVisits = 64
 
+// badCertificate is the TLS alert bad_certificate (42) as an error code of QUIC.
+const badCertificate quic.TransportErrorCode = 0x100 + 42
+
 // personTLS returns the TLS configuration for people. It accepts the keys that Config.Person accepts.
 func (m *Mesh) personTLS(members *tls.Config) *tls.Config {
 	conf := members.Clone()
@@ -73,7 +76,8 @@ type Visit struct {
 }
 
 // Call connects a person to the first of addrs (HOST:PORT) that answers. accept returns nil if the server is a member. Errors:
-// ErrUnreachable, and those of accept. If the member refuses the person, the first read returns ErrUnauthorized.
+// ErrUnreachable, and those of accept. If the member refuses the person, either Call returns ErrUnknownPerson, or the first read
+// returns ErrUnauthorized.
 func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
 	var endpoints []Endpoint
 	for _, addr := range addrs {
@@ -164,6 +168,10 @@ func (v *Visit) handshake(ctx context.Context, to netip.AddrPort, alpn string, i
 		VerifyConnection:     func(cs tls.ConnectionState) error { return judged.note(accept(cs.PeerCertificates)) },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil },
 	}, quicConfig(bulk))
+	// The refusal usually arrives after the handshake has ended here, but it may come first.
+	if refusal := (*quic.TransportError)(nil); errors.As(err, &refusal) && refusal.Remote && refusal.ErrorCode == badCertificate {
+		return nil, fmt.Errorf("%w: %w", ErrUnknownPerson, err)
+	}
 	return qc, judged.or(err)
 }
 

@@ -106,8 +106,14 @@ func (l *Login) find(ctx context.Context, further []mesh.Endpoint) (*manager, er
 
 var errRefused = errors.New("a manager refuses the person")
 
+// call connects a second time if the first connection breaks before the manager has answered. A busy manager may reset a new
+// connection, and a login must not fail for that after it has used up its token.
 func (l *Login) call(ctx context.Context, at mesh.Endpoint) (*manager, error) {
-	return l.callIf(ctx, at, l.accept)
+	m, err := l.callIf(ctx, at, l.accept)
+	if errors.Is(err, mesh.ErrReset) && ctx.Err() == nil {
+		return l.callIf(ctx, at, l.accept)
+	}
+	return m, err
 }
 
 // callIf counts a manager as reached only when its API has answered: an agent that hangs may still shake hands.
@@ -120,9 +126,12 @@ func (l *Login) callIf(ctx context.Context, at mesh.Endpoint, accept func([]*x50
 	if m.entrance, m.hasLeader, err = l.ask(ctx, m); err == nil {
 		return m, nil
 	}
-	m.close()
+	defer m.close()
 	if api.CodeOf(err) == api.CodeDenied {
 		return nil, errRefused
+	}
+	if _, broken := v.Dial(ctx); ctx.Err() == nil && errors.Is(broken, mesh.ErrReset) { // the API's error does not keep its cause
+		err = broken
 	}
 	return nil, fmt.Errorf("%s: %w", at.Address, err)
 }
