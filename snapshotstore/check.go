@@ -1,14 +1,13 @@
 package snapshotstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 )
 
 // Problem is something that Check found.
@@ -30,13 +29,10 @@ func (p Problem) String() string {
 // reporting them until they are stored again. An error means that Check itself could not finish.
 func (s *Store) Check(ctx context.Context) ([]Problem, error) {
 	var problems []Problem
-	s.packs.mu.RLock()
-	objects, nums := s.packs.index.byPack(), slices.Sorted(maps.Keys(s.packs.files))
-	s.packs.mu.RUnlock()
-	for _, num := range nums {
-		found, err := s.packs.check(ctx, num, objects[num])
-		if err != nil {
-			return problems, fmt.Errorf("check pack %d: %w", num, err)
+	for _, p := range s.packs.list() {
+		found, err := s.packs.check(ctx, p.num, s.packs.index.inPack(p.num))
+		if err = cmp.Or(err, s.packs.index.err()); err != nil {
+			return problems, fmt.Errorf("check pack %d: %w", p.num, err)
 		}
 		problems = append(problems, found...)
 	}
@@ -52,7 +48,7 @@ func (s *Store) Check(ctx context.Context) ([]Problem, error) {
 }
 
 // check compares a pack with its index and reads its objects. Collect may remove the pack meanwhile.
-func (ps *packs) check(ctx context.Context, num uint32, objects []packEntry) ([]Problem, error) {
+func (ps *packs) check(ctx context.Context, num uint32, objects []indexed) ([]Problem, error) {
 	ps.mu.RLock()
 	p, path := ps.files[num], ps.pathLocked(num)
 	sealed := p != nil && p.sealed
@@ -81,14 +77,14 @@ func (ps *packs) check(ctx context.Context, num uint32, objects []packEntry) ([]
 	if err != nil {
 		problems = append(problems, Problem{Where: where, What: err.Error()})
 		ps.mu.Lock()
-		p.suspect = true // the index in memory is right, and Collect writes the pack anew
+		p.suspect = true // the store's own index is right, and Collect writes the pack anew
 		ps.mu.Unlock()
 	}
 	for _, e := range objects {
 		if err := ctx.Err(); err != nil {
 			return problems, err
 		}
-		if found, bad := ps.checkObject(f, where, e); bad {
+		if found, bad := ps.checkObject(f, where, e.entry()); bad {
 			problems = append(problems, found)
 		}
 	}

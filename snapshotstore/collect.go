@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
-	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 const (
@@ -48,64 +47,14 @@ func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int6
 	return c.removed, max(before.Disk-s.Stats().Disk, 0), nil
 }
 
-// mark returns all objects that are reachable from the roots through lists and directories in this store.
-func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
-	live := map[ID]struct{}{}
-	return live, s.markIn(ctx, live, keep, true)
-}
-
-// markIn adds those objects to live: all, or only the lists and directories.
-func (s *Store) markIn(ctx context.Context, live map[ID]struct{}, keep []ID, chunks bool) error {
-	seen := map[tree.Child]struct{}{} // lists and directories
-	var stack []tree.Child
-	for _, root := range keep {
-		stack = append(stack, tree.AnyRoot(root))
-	}
-	for len(stack) > 0 {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		c := stack[len(stack)-1]
-		stack = stack[:len(stack)-1]
-		if c.Kind == tree.Hole || c.Kind == tree.Chunk && !chunks {
-			continue
-		}
-		live[c.ID] = struct{}{}
-		if c.Kind == tree.Chunk {
-			continue
-		}
-		if _, again := seen[c]; again {
-			continue
-		}
-		o, err := s.trees.Unbounded(c)
-		var wrong *tree.Error
-		if errors.Is(err, ErrMissing) && !s.packs.wasDamaged(c.ID) || errors.As(err, &wrong) {
-			continue // not fetched yet, or not a valid tree object: it has no children
-		}
-		if err != nil {
-			return err
-		}
-		seen[c] = struct{}{}
-		stack = append(stack, o.Children()...)
-	}
-	return nil
-}
-
-func (ps *packs) wasDamaged(id ID) bool {
-	ps.mu.RLock()
-	defer ps.mu.RUnlock()
-	_, ok := ps.aside[id]
-	return ok
-}
-
 // collect is the sweep phase of one call of Collect.
 type collect struct {
 	packs   *packs
 	ctx     context.Context
-	live    map[ID]struct{}
-	cut     uint32     // objects that were touched at this tick or later stay
-	only    map[ID]loc // if not nil, no other objects are removed
-	eager   bool       // no pack is spared for having few dead objects
+	live    *marks
+	cut     uint32   // objects that were touched at this tick or later stay
+	only    *slotSet // if not nil, no other objects are removed
+	eager   bool     // no pack is spared for having few dead objects
 	removed int
 	emptied []uint32  // packs to remove once the index points to the copies of their objects
 	out     *openPack // the copies, under a temporary name
@@ -121,18 +70,17 @@ func (c *collect) run() error {
 		return err
 	}
 	defer c.drop()
-	c.packs.mu.RLock()
-	objects := c.packs.index.byPack()
-	c.packs.mu.RUnlock()
-	keep := map[uint32][]packEntry{}
+	hasSurvivors := map[uint32]int{} // 0 or 1
 	for _, num := range plan {
-		keep[num] = c.takeDead(objects[num])
+		survivors, err := c.takeDead(num)
+		if err != nil {
+			return err
+		}
+		hasSurvivors[num] = min(survivors, 1)
 	}
-	slices.SortStableFunc(plan, func(a, b uint32) int {
-		return cmp.Compare(min(len(keep[a]), 1), min(len(keep[b]), 1))
-	})
+	slices.SortStableFunc(plan, func(a, b uint32) int { return cmp.Compare(hasSurvivors[a], hasSurvivors[b]) })
 	for _, num := range plan {
-		if err := c.copyAll(keep[num]); err != nil {
+		if err := c.copyAll(c.packs.index.inPack(num)); err != nil {
 			return err
 		}
 		c.emptied = append(c.emptied, num)
@@ -152,24 +100,22 @@ func (c *collect) run() error {
 // plan returns the packs that are to be removed or written anew, oldest first.
 func (c *collect) plan() []uint32 {
 	ps := c.packs
-	ps.mu.RLock()
-	defer ps.mu.RUnlock()
-	used, forced := map[uint32]int64{}, map[uint32]bool{}
-	for id, l := range ps.index.each {
-		if c.keeps(id, l) {
-			used[l.pack] += int64(l.length) + recordHeader + indexEntry
-		} else if c.eager {
-			forced[l.pack] = true
-		}
-	}
 	var plan, small []uint32
-	for num, p := range ps.files {
-		dead := p.size - used[num] - packHeader - packTrailer
+	for _, p := range ps.list() {
+		used, forced := int64(0), false
+		for _, o := range ps.index.inPack(p.num) {
+			if c.keeps(o.loc) {
+				used += int64(o.length) + recordHeader + indexEntry
+			} else {
+				forced = c.eager
+			}
+		}
+		dead := p.size - used - packHeader - packTrailer
 		switch {
-		case p.suspect, forced[num], used[num] == 0, dead > 0 && dead >= p.size/collectSlack:
-			plan = append(plan, num)
+		case p.suspect, forced, used == 0, dead > 0 && dead >= p.size/collectSlack:
+			plan = append(plan, p.num)
 		case p.size < ps.packTarget/4:
-			small = append(small, num)
+			small = append(small, p.num)
 		}
 	}
 	if len(small) >= smallPacks {
@@ -179,25 +125,19 @@ func (c *collect) plan() []uint32 {
 	return plan
 }
 
-func (c *collect) keeps(id ID, l loc) bool {
-	if _, chosen := c.only[id]; c.only != nil && !chosen {
-		return true
-	}
-	_, ok := c.live[id]
-	return ok || l.touched >= c.cut
+func (c *collect) keeps(l loc) bool {
+	return c.only != nil && !c.only.has(l.slot) || c.live.has(l.slot) || l.touched >= c.cut
 }
 
-// dead returns the objects that are not kept.
-func (c *collect) dead() map[ID]loc {
-	c.packs.mu.RLock()
-	defer c.packs.mu.RUnlock()
-	dead := map[ID]loc{}
-	for id, l := range c.packs.index.each {
-		if !c.keeps(id, l) {
-			dead[id] = l
+// dead yields the objects that are not kept.
+func (c *collect) dead(yield func(indexed) bool) {
+	for _, p := range c.packs.list() {
+		for _, o := range c.packs.index.inPack(p.num) {
+			if !c.keeps(o.loc) && !yield(o) {
+				return
+			}
 		}
 	}
-	return dead
 }
 
 // sealForCollect ends the open pack if it is in the plan.
@@ -210,27 +150,25 @@ func (ps *packs) sealForCollect(plan []uint32) error {
 	return nil
 }
 
-// takeDead removes the dead objects of a pack from the index and returns the others. An object that was touched after
+// takeDead removes the dead objects of a pack from the index and counts the others. An object that was touched after
 // the plan was made is live again. The mutex of packs orders this against a concurrent Put.
-func (c *collect) takeDead(entries []packEntry) (keep []packEntry) {
+func (c *collect) takeDead(num uint32) (survivors int, err error) {
 	ps := c.packs
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for _, e := range entries {
-		switch l, ok := ps.index.lookup(e.id); {
-		case !ok:
-		case c.keeps(e.id, l):
-			keep = append(keep, e)
-		default:
-			ps.index.remove(e.id)
+	for _, o := range ps.index.inPack(num) {
+		if c.keeps(o.loc) {
+			survivors++
+		} else {
+			ps.index.remove(o.id)
 			c.removed++
 		}
 	}
-	return keep
+	return survivors, ps.index.err()
 }
 
 // copyAll copies objects into new packs. The index points to the copies once they are on disk.
-func (c *collect) copyAll(keep []packEntry) error {
+func (c *collect) copyAll(keep []indexed) error {
 	for _, e := range keep {
 		if err := c.ctx.Err(); err != nil {
 			return err
@@ -280,9 +218,9 @@ func (c *collect) publish() error {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.files[o.num] = o.pack
-	for _, e := range o.entries {
-		if l, ok := ps.index.lookup(e.id); ok {
-			ps.index.set(e.id, loc{o.num, e.offset, e.length, l.touched})
+	for _, e := range byOffset(o.entries) {
+		if _, ok := ps.index.lookup(e.id); ok {
+			ps.index.set(e.in(o.num, 0))
 		}
 	}
 	return nil
@@ -318,10 +256,13 @@ func (c *collect) drop() {
 // removeEmptied removes the emptied packs that the index no longer refers to. The others wait for publish.
 func (c *collect) removeEmptied() error {
 	ps := c.packs
+	if err := ps.index.err(); err != nil { // it may have hidden live objects
+		return err
+	}
 	var paths []string
 	ps.mu.Lock()
 	c.emptied = slices.DeleteFunc(c.emptied, func(num uint32) bool {
-		if ps.index.count[num] > 0 {
+		if ps.index.hasObjectsIn(num) {
 			return false
 		}
 		paths = append(paths, ps.pathLocked(num))
@@ -341,7 +282,7 @@ func (c *collect) removeEmptied() error {
 }
 
 // forgetAside deletes the saved bytes of a damaged object once its pack is gone and the object is either replaced or no longer needed.
-func (ps *packs) forgetAside(live map[ID]struct{}) error {
+func (ps *packs) forgetAside(live *marks) error {
 	files, err := os.ReadDir(ps.asideDir)
 	if err != nil {
 		return err
@@ -349,11 +290,11 @@ func (ps *packs) forgetAside(live map[ID]struct{}) error {
 	for _, f := range files {
 		num, id, ok := parseAside(f.Name())
 		ps.mu.RLock()
-		_, wanted := live[id]
+		_, unwanted := live.unwanted[id]
 		_, here := ps.index.lookup(id)
 		pack := ps.files[num] != nil
 		ps.mu.RUnlock()
-		if !ok || pack || wanted && !here {
+		if !ok || pack || !unwanted && !here {
 			continue
 		}
 		if err := ps.disk.Remove(filepath.Join(ps.asideDir, f.Name())); err != nil {

@@ -93,7 +93,7 @@ func TestDeltasAreOptional(t *testing.T) {
 	c = changePages(t, 3<<20, 5, false)
 	newer := stateStore(t, Options{})
 	check(t, newer.Fetch(ctxb, c.fresh.Root, []Source{&storeSource{name: "from", store: c.from}}, FetchOptions{}))
-	for id := range newer.packs.index.at { // only what is not in the older tree
+	for _, id := range storedIDs(newer) { // only what is not in the older tree
 		if _, err := c.to.Get(id); err == nil {
 			newer.packs.index.remove(id)
 		}

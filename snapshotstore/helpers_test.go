@@ -16,6 +16,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -24,6 +25,9 @@ var noGrace = Options{Grace: -1}
 
 func openStore(t testing.TB, dir string, opts Options) *Store {
 	t.Helper()
+	if _, isTest := t.(*testing.T); isTest && opts.indexMemory == 0 {
+		opts.indexMemory = paged.PageSize // so that even small stores have most of their index on the disk
+	}
 	s, err := Open(dir, opts)
 	if err != nil {
 		t.Fatal(err)
@@ -308,4 +312,13 @@ type countingWriter struct {
 func (c *countingWriter) Write(b []byte) (int, error) {
 	c.n.Add(uint64(len(b)))
 	return c.w.Write(b)
+}
+
+func storedIDs(s *Store) (ids []ID) {
+	for _, p := range s.packs.list() {
+		for _, o := range s.packs.index.inPack(p.num) {
+			ids = append(ids, o.id)
+		}
+	}
+	return ids
 }

@@ -38,11 +38,15 @@ func (ps *packs) load() error {
 			return err
 		}
 	}
+	ps.index.endLoad()
 	slices.Sort(byState[".open"])
 	for _, num := range byState[".open"] {
 		if err := ps.loadOpen(num); err != nil {
 			return err
 		}
+	}
+	if err := ps.index.err(); err != nil {
+		return err
 	}
 	return ps.loadAside()
 }
@@ -82,7 +86,7 @@ func (ps *packs) loadSealed(num uint32) error {
 		created = 0
 	}
 	p.created = ps.tickOf(created)
-	ps.addPack(p, entries)
+	ps.addPack(p, entries, ps.index.load)
 	return nil
 }
 
@@ -99,13 +103,13 @@ func (ps *packs) loadOpen(num uint32) error {
 	f.Close()
 	p := &pack{num: num, created: ps.tickOf(created), size: end}
 	if ps.opts.ReadOnly {
-		ps.addPack(p, entries)
+		ps.addPack(p, entries, ps.index.set)
 		return nil
 	}
 	if len(entries) == 0 {
 		return ps.disk.Remove(path)
 	}
-	ps.addPack(p, entries)
+	ps.addPack(p, entries, ps.index.set)
 	return ps.resumeSeal(&openPack{pack: p, path: path, at: end, entries: entries})
 }
 
@@ -168,13 +172,10 @@ func (ps *packs) tickOf(created uint64) uint32 {
 }
 
 // addPack adds a pack with its objects. Of two copies in one pack the later counts: the other was found to be damaged.
-func (ps *packs) addPack(p *pack, entries []packEntry) {
+func (ps *packs) addPack(p *pack, entries []packEntry, add func(indexed)) {
 	ps.files[p.num] = p
-	for _, e := range entries {
-		if l, ok := ps.index.lookup(e.id); ok && l.pack == p.num && l.offset > e.offset {
-			continue
-		}
-		ps.index.set(e.id, loc{p.num, e.offset, e.length, p.created})
+	for _, e := range byOffset(entries) {
+		add(e.in(p.num, p.created))
 	}
 }
 

@@ -3,9 +3,9 @@ package snapshotstore
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -23,10 +23,10 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 	cache := s.openCacheIn(opts.CacheDir, "state", opts.Name, d.key)
 	defer cache.Close()
 	var growth atomic.Int64
-	var seen sync.Map // ids
+	seen := paged.NewMap(s.dir)
 	d.objects.Emit = func(plain []byte) (ID, error) {
 		id := d.key.Name(plain)
-		if _, again := seen.LoadOrStore(id, nil); again || s.packs.touch(id) {
+		if s.packs.touch(id) || !seen.Add(id, paged.Value{}) {
 			return id, nil
 		}
 		if growth.Add(recordHeader+int64(len(s.packs.codec.encode(nil, plain, KeyedNaming)))) > limit {

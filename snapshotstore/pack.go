@@ -2,6 +2,7 @@ package snapshotstore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,6 +30,23 @@ type packEntry struct {
 	id     ID
 	offset uint32
 	length uint32
+}
+
+// in returns the entry as an object of the index.
+func (e packEntry) in(pack, touched uint32) indexed {
+	return indexed{e.id, loc{pack: pack, offset: e.offset, length: e.length, touched: touched}}
+}
+
+// byOffset sorts entries into the order in which they were stored.
+func byOffset(entries []packEntry) []packEntry {
+	slices.SortFunc(entries, func(a, b packEntry) int { return cmp.Compare(a.offset, b.offset) })
+	return entries
+}
+
+func appendEntry(dst []byte, e packEntry) []byte {
+	dst = append(dst, e.id[:]...)
+	dst = binary.LittleEndian.AppendUint32(dst, e.offset)
+	return binary.LittleEndian.AppendUint32(dst, e.length)
 }
 
 func appendPackHeader(dst []byte, created uint64) []byte {
@@ -72,9 +90,7 @@ func appendIndex(dst []byte, created uint64, entries []packEntry) []byte {
 	slices.SortFunc(entries, func(a, b packEntry) int { return a.id.Compare(b.id) })
 	start := len(dst)
 	for _, e := range entries {
-		dst = append(dst, e.id[:]...)
-		dst = binary.LittleEndian.AppendUint32(dst, e.offset)
-		dst = binary.LittleEndian.AppendUint32(dst, e.length)
+		dst = appendEntry(dst, e)
 	}
 	count := binary.LittleEndian.AppendUint32(nil, uint32(len(entries)))
 	sum := indexSum(created, dst[start:], count)

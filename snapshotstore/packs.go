@@ -3,7 +3,9 @@ package snapshotstore
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
@@ -44,7 +46,7 @@ type packs struct {
 func newPacks(store string, keys *keyring, opts Options) *packs {
 	return &packs{dir: filepath.Join(store, "packs"), asideDir: filepath.Join(store, "aside"),
 		opts: opts, disk: opts.disk, packTarget: opts.packTarget, clock: newClock(opts.Now), keys: keys, log: opts.Log,
-		index: newIndex(), files: map[uint32]*pack{}, aside: map[ID]struct{}{}}
+		index: newIndex(store, opts.indexMemory), files: map[uint32]*pack{}, aside: map[ID]struct{}{}}
 }
 
 // close seals the open pack and refuses further reads and writes. was reports whether packs was already closed.
@@ -62,6 +64,7 @@ func (ps *packs) close() (was bool, err error) {
 	if ps.w.cur != nil { // it could not be sealed: the next Open reads it
 		ps.w.cur.f.Close()
 	}
+	ps.index.close()
 	return false, err
 }
 
@@ -75,7 +78,17 @@ func (ps *packs) writable() error {
 	case ps.opts.ReadOnly:
 		return ErrReadOnly
 	}
-	return nil
+	return ps.index.err()
+}
+
+// list returns copies of the records of all packs, the oldest first.
+func (ps *packs) list() (all []pack) {
+	ps.mu.RLock()
+	defer ps.mu.RUnlock()
+	for _, num := range slices.Sorted(maps.Keys(ps.files)) {
+		all = append(all, *ps.files[num])
+	}
+	return all
 }
 
 // touch reports whether the store has an object, and protects it from Collect for the grace time.

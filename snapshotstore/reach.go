@@ -1,6 +1,7 @@
 package snapshotstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -12,37 +13,44 @@ import (
 // Reach returns the IDs of all objects that are reachable from root through the lists and directories in this store.
 // whole reports whether none of those lists and directories is missing.
 func (s *Store) Reach(ctx context.Context, root ID) (ids map[ID]struct{}, whole bool, err error) {
-	ids, whole = map[ID]struct{}{root: {}}, true
+	ids = map[ID]struct{}{}
+	whole, err = s.eachReachable(ctx, root, func(id ID) error {
+		ids[id] = struct{}{}
+		return nil
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	return ids, whole, nil
+}
+
+// eachReachable is Reach for a tree whose IDs need not fit into memory. It may call each more than once for an ID.
+func (s *Store) eachReachable(ctx context.Context, root ID, each func(ID) error) (whole bool, err error) {
+	whole = true
 	seen := map[tree.Child]struct{}{} // lists and directories
 	for stack := []tree.Child{tree.AnyRoot(root)}; len(stack) > 0; {
 		c := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
-		if _, again := seen[c]; again {
+		if _, again := seen[c]; again || c.Kind == tree.Hole {
+			continue
+		}
+		if err := cmp.Or(ctx.Err(), each(c.ID)); err != nil {
+			return false, err
+		}
+		if c.Kind == tree.Chunk {
 			continue
 		}
 		seen[c] = struct{}{}
-		o, err := s.trees.Object(c)
-		if isAbsent(err) {
+		switch o, err := s.trees.Object(c); {
+		case isAbsent(err):
 			whole = false
-			continue
-		}
-		if err == nil {
-			err = ctx.Err()
-		}
-		if err != nil {
-			return nil, false, err
-		}
-		for _, child := range o.Children() {
-			if child.Kind == tree.Hole {
-				continue
-			}
-			ids[child.ID] = struct{}{}
-			if child.Kind != tree.Chunk {
-				stack = append(stack, child)
-			}
+		case err != nil:
+			return false, err
+		default:
+			stack = append(stack, o.Children()...)
 		}
 	}
-	return ids, whole, nil
+	return whole, nil
 }
 
 // OfPackage reports whether an object is here and belongs to a package, rather than to a snapshot.
@@ -59,20 +67,14 @@ func (s *Store) CheckKeys(ctx context.Context, root ID, keys ...[32]byte) error 
 	if err != nil {
 		return err
 	}
-	ids, _, err := s.Reach(ctx, root)
-	if err != nil {
-		return err
-	}
-	for id := range ids {
+	_, err = s.eachReachable(ctx, root, func(id ID) error {
 		head, err := s.header(id)
 		if err != nil {
 			return err
 		}
-		if err := check(id, head[:]); err != nil {
-			return err
-		}
-	}
-	return nil
+		return check(id, head[:])
+	})
+	return err
 }
 
 // keyCheck returns the test of CheckKeys, for the beginning of a stored object.

@@ -1,6 +1,7 @@
 package snapshotstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -59,7 +60,7 @@ func (ps *packs) read(id ID, in *tree.Scratch) (stored, plain []byte, err error)
 			return nil, nil, ErrClosed
 		}
 		if !ok {
-			return nil, nil, &MissingError{id}
+			return nil, nil, cmp.Or[error](ps.index.err(), &MissingError{id})
 		}
 		stored, err = readAt(path, id, l, in)
 		if errors.Is(err, fs.ErrNotExist) {

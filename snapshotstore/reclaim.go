@@ -3,7 +3,6 @@ package snapshotstore
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -54,17 +53,18 @@ func (s *Store) reclaim(ctx context.Context, keep Retained, cut uint32) error {
 	if err != nil {
 		return err
 	}
-	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: cut, eager: len(givenUp) > 0}
-	c.only = c.dead()
-	maps.DeleteFunc(c.only, func(id ID, l loc) bool {
-		if _, goes := givenUp[id]; goes {
-			return Moment(l.touched) >= keep.Since
+	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: cut, eager: len(givenUp.slotSet) > 0}
+	var chosen slotSet
+	for o := range c.dead {
+		isGivenUp := givenUp.has(o.slot)
+		if isGivenUp && Moment(o.touched) < keep.Since || !isGivenUp && !s.OfPackage(o.id) {
+			chosen.add(o.slot)
 		}
-		return s.OfPackage(id)
-	})
-	if len(c.only) == 0 {
+	}
+	if len(chosen) == 0 {
 		return nil
 	}
+	c.only = &chosen
 	return c.run()
 }
 

@@ -111,7 +111,7 @@ func TestSameContentIsStoredOnce(t *testing.T) {
 		t.Fatalf("%d bytes, after %d for one copy", two, one)
 	}
 	before := s.Stats()
-	for id := range s.packs.index.at {
+	for _, id := range storedIDs(s) {
 		raw, err := s.GetRaw(id)
 		check(t, err)
 		check(t, s.PutRaw(id, raw))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -29,8 +30,8 @@ type parcel struct {
 	d    *Draft
 	lent sync.Map // objects as they would be stored, by ID
 
-	mu     sync.Mutex      // guards what follows; held during Send, so that the streams wait
-	sent   map[ID]struct{} // nil until the spill begins
+	mu     sync.Mutex // guards what follows; held during Send, so that the streams wait
+	sent   *paged.Map // nil until the spill begins
 	chunks []tree.Ref
 	bytes  int
 	failed error
@@ -66,8 +67,7 @@ func (p *parcel) route(ctx context.Context, id ID) (spills, known bool, _ error)
 	if p.sent == nil && p.failed == nil {
 		p.failed = p.beginIfDue(ctx)
 	}
-	_, known = p.sent[id]
-	return p.sent != nil, known, p.failed
+	return p.sent != nil, p.sent != nil && p.sent.Has(id), p.failed
 }
 
 func (p *parcel) beginIfDue(ctx context.Context) error {
@@ -77,9 +77,9 @@ func (p *parcel) beginIfDue(ctx context.Context) error {
 	if p.d.by == nil {
 		return ErrNoKey
 	}
-	p.sent = map[ID]struct{}{}
+	p.sent = paged.NewMap(p.d.s.dir)
 	_ = p.d.s.eachChunk(ctx, p.Sent, func(_ string, l tree.Leaf) error { // without its outline, more is sent
-		p.sent[l.ID] = struct{}{}
+		p.sent.Add(l.ID, paged.Value{})
 		return nil
 	})
 	return nil

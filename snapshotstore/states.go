@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
@@ -185,10 +185,10 @@ func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, ca
 	}
 	err = upload.Stream(ctx, carry, func(ctx context.Context, send upload.Send) error {
 		var stored atomic.Uint64
-		var sent sync.Map // ids
+		sent := paged.NewMap(s.dir)
 		objects := tree.NewSnapshot(s.opts.workers, key, func(plain []byte) (ID, error) {
 			id := key.Name(plain)
-			if _, again := sent.LoadOrStore(id, struct{}{}); again {
+			if !sent.Add(id, paged.Value{}) {
 				return id, nil
 			}
 			f := Frame{id, s.packs.codec.encode(nil, plain, KeyedNaming)}

@@ -9,14 +9,12 @@ type Stats struct {
 	Damaged int   // objects moved aside and not put again since
 }
 
-// Stats returns what the store holds. It does not read the disk.
+// Stats returns what the store holds.
 func (s *Store) Stats() Stats {
 	s.packs.mu.RLock()
 	defer s.packs.mu.RUnlock()
-	st := Stats{Objects: len(s.packs.index.at), Packs: len(s.packs.files)}
-	for _, l := range s.packs.index.each {
-		st.Stored += int64(l.length)
-	}
+	st := Stats{Packs: len(s.packs.files)}
+	st.Objects, st.Stored = s.packs.index.totals()
 	for _, p := range s.packs.files {
 		st.Disk += p.size
 	}

@@ -50,6 +50,7 @@ type Options struct {
 
 	disk         disk.Disk
 	packTarget   int64
+	indexMemory  int
 	workers      int
 	frameTimeout time.Duration
 	hedgeAfter   time.Duration
@@ -63,6 +64,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.disk = cmp.Or[disk.Disk](o.disk, disk.OS{})
 	o.packTarget = cmp.Or(o.packTarget, min(o.PackSize, defaultPack), defaultPack)
+	o.indexMemory = cmp.Or(o.indexMemory, indexMemory)
 	o.workers = cmp.Or(o.workers, runtime.GOMAXPROCS(0))
 	o.frameTimeout = cmp.Or(o.frameTimeout, frameTimeout)
 	o.hedgeAfter = cmp.Or(o.hedgeAfter, hedgeAfter)
@@ -104,6 +106,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	}
 	defer func() {
 		if err != nil {
+			s.packs.index.close()
 			_ = unlockDir(s.lock)
 		}
 	}()

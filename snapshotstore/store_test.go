@@ -161,7 +161,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	s := openStore(t, dir, Options{})
 	info := putTree(t, s, tree)
 	plains := map[ID]string{}
-	for id := range s.packs.index.at {
+	for _, id := range storedIDs(s) {
 		plain, err := s.Get(id)
 		check(t, err)
 		plains[id] = string(plain)

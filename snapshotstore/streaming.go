@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -38,7 +39,7 @@ func (s *Store) Streaming(ctx context.Context, root ID, sources []Source, keys .
 	if err := s.Fetch(ctx, root, sources, FetchOptions{Outline: true, Patient: true}); err != nil {
 		return nil, err
 	}
-	st := &stream{s: s, ctx: ctx, sources: sources, check: check, windows: map[ID]*window{}}
+	st := &stream{s: s, ctx: ctx, sources: sources, check: check, chunks: paged.NewMap(s.dir)}
 	if err := st.divide(root); err != nil {
 		return nil, err
 	}
@@ -52,7 +53,8 @@ type stream struct {
 	ctx     context.Context // of Streaming
 	sources []Source
 	check   func(id ID, stored []byte) error
-	windows map[ID]*window
+	chunks  *paged.Map // those that the store lacks, each with the number of its window
+	windows []*window
 
 	mu       sync.Mutex // guards what follows, and load and passed of the windows
 	loaded   []*window  // the one that was used last comes last
@@ -61,24 +63,27 @@ type stream struct {
 
 // window is a run of chunks that are fetched together.
 type window struct {
-	ids    []ID
-	next   *window
-	load   func() (map[ID][]byte, error) // nil while they are not in memory
-	passed bool
+	first, count uint32 // in stream.chunks
+	next         *window
+	load         func() (map[ID][]byte, error) // nil while they are not in memory
+	passed       bool
 }
 
 // divide puts the chunks that the store lacks into windows.
 func (st *stream) divide(root ID) error {
 	w, size := &window{}, uint64(0)
+	st.windows = []*window{w}
 	return st.s.eachChunk(st.ctx, root, func(_ string, l tree.Leaf) error {
-		if st.windows[l.ID] != nil || st.s.packs.touch(l.ID) {
+		if st.s.packs.touch(l.ID) || st.chunks.Has(l.ID) {
 			return nil
 		}
-		if size += l.Bytes; size > windowBytes || len(w.ids) == fetchBatch {
-			w.next = &window{}
+		if size += l.Bytes; size > windowBytes || w.count == fetchBatch {
+			w.next = &window{first: w.first + w.count}
 			w, size = w.next, l.Bytes
+			st.windows = append(st.windows, w)
 		}
-		w.ids, st.windows[l.ID] = append(w.ids, l.ID), w
+		st.chunks.Add(l.ID, paged.Value{uint64(len(st.windows) - 1)})
+		w.count++
 		return nil
 	})
 }
@@ -104,7 +109,10 @@ func (st *stream) get(id ID, in *tree.Scratch) ([]byte, error) {
 func (st *stream) loaderOf(id ID) func() (map[ID][]byte, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	w := st.windows[id]
+	var w *window
+	if v, has := st.chunks.Get(id); has {
+		w = st.windows[v[0]]
+	}
 	// A chunk that occurs again is not worth its whole window, unless its neighbour does too.
 	if alone := w == nil || w.load == nil && w.passed && w != st.returned; alone {
 		st.returned = w
@@ -119,7 +127,7 @@ func (st *stream) loaderOf(id ID) func() (map[ID][]byte, error) {
 
 func (st *stream) use(w *window) {
 	if w.load == nil {
-		load := sync.OnceValues(func() (map[ID][]byte, error) { return st.fetch(w.ids) })
+		load := sync.OnceValues(func() (map[ID][]byte, error) { return st.fetchWindow(w) })
 		w.load = load
 		go func() { _, _ = load() }() // its readers get the error
 	}
@@ -128,6 +136,17 @@ func (st *stream) use(w *window) {
 		st.loaded[0].load, st.loaded[0].passed = nil, true
 		st.loaded = st.loaded[1:]
 	}
+}
+
+func (st *stream) fetchWindow(w *window) (map[ID][]byte, error) {
+	ids := make([]ID, w.count)
+	for i := range w.count {
+		ids[i] = st.chunks.ID(w.first + i)
+	}
+	if err := st.chunks.Err(); err != nil {
+		return nil, err
+	}
+	return st.fetch(ids)
 }
 
 // fetch returns those objects that the sources have, and the failure of a source that may have the others.

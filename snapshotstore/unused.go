@@ -32,24 +32,31 @@ type UnusedPackage struct {
 func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dryRun bool) ([]UnusedPackage, error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
+	s.packs.mu.Lock()
+	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // nothing is spared beyond the grace time
+	cut = min(cut, s.packs.clock.fence(0))
+	s.packs.mu.Unlock()
 	live, err := s.mark(ctx, keep)
 	if err != nil {
 		return nil, fmt.Errorf("collect packages: %w", err)
 	}
-	s.packs.mu.Lock()
-	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // nothing is spared beyond the grace time
-	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: min(cut, s.packs.clock.fence(0))}
-	s.packs.mu.Unlock()
-	dead := c.dead()
-	maps.DeleteFunc(dead, func(id ID, _ loc) bool { return !s.OfPackage(id) })
-	unused, err := s.packagesAmong(ctx, maps.Clone(dead))
-	if err != nil || dryRun || len(dead) == 0 {
+	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: cut, eager: true}
+	dead := map[ID]loc{}
+	var chosen slotSet
+	for o := range c.dead {
+		if s.OfPackage(o.id) {
+			dead[o.id] = o.loc
+			chosen.add(o.slot)
+		}
+	}
+	unused, err := s.packagesAmong(ctx, dead)
+	if err != nil || dryRun || len(chosen) == 0 {
 		return unused, err
 	}
 	if err := s.packs.writable(); err != nil {
 		return unused, err
 	}
-	c.only, c.eager = dead, true
+	c.only = &chosen
 	return unused, c.run()
 }
 

@@ -40,7 +40,7 @@ func (w *walker) next(ctx context.Context, limit int) ([]tree.Child, error) {
 			missing = append(missing, top)
 		}
 	}
-	return missing, nil
+	return missing, w.s.packs.index.err()
 }
 
 // visit reports whether the store has an object, and pushes its children on the stack.

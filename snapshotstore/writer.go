@@ -124,7 +124,7 @@ func (ps *packs) appendOnce(id ID, stored []byte) (int, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.w.cur.size = ps.w.cur.at
-	ps.index.set(id, loc{ps.w.cur.num, e.offset, e.length, ps.clock.tick()})
+	ps.index.set(e.in(ps.w.cur.num, ps.clock.tick()))
 	return recordHeader + len(stored), nil
 }
 
@@ -263,6 +263,9 @@ func (o *operation) end(err error) error {
 	}
 	if ferr != nil {
 		return ferr
+	}
+	if err := o.packs.index.err(); err != nil {
+		return err
 	}
 	o.packs.w.mu.Lock()
 	defer o.packs.w.mu.Unlock()

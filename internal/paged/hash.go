@@ -1,0 +1,138 @@
+package paged
+
+import (
+	"encoding/binary"
+	"hash/maphash"
+	"iter"
+	"sort"
+)
+
+// ID is the name of an object.
+type ID = [32]byte
+
+// Key is a short hash of an ID. Different IDs may have the same.
+type Key uint32
+
+// seed keeps anybody from choosing IDs that all fall into one page.
+var seed = maphash.MakeSeed()
+
+// KeyOf returns the Key of an ID. It differs from process to process.
+func KeyOf(id ID) Key { return Key(maphash.Bytes(seed, id[:])) }
+
+// Hash gives the positions at which the caller keeps the records of a Key. A lookup reads one page. It is not safe for
+// concurrent use.
+//
+// This is extendible hashing: the first bits of a Key choose a page, and a page that is full is split by the next bit.
+type Hash struct {
+	*File
+	bits      uint8    // of a Key that choose its page
+	directory []uint32 // page numbers, by those bits
+	pages     uint32
+}
+
+// NewHash returns an empty Hash. The arguments are those of NewFile.
+func NewHash(dir string, memory int) *Hash {
+	return &Hash{File: NewFile(dir, memory), directory: []uint32{0}, pages: 1}
+}
+
+// bucket is a page of a Hash: the number of its pairs in 2 bytes, how many first bits all their keys share in 1, and
+// from byte 8 on the pairs in ascending order.
+type bucket struct{ Page }
+
+const (
+	pairSize       = 8
+	pairsPerBucket = PageSize/pairSize - 1
+)
+
+// Pair is a Key with a position. Pairs sort by their keys.
+type Pair uint64
+
+// NewPair returns the Pair of a key and a position.
+func NewPair(k Key, position uint32) Pair { return Pair(k)<<32 | Pair(position) }
+
+// Key returns the key of a Pair.
+func (p Pair) Key() Key { return Key(p >> 32) }
+
+// Position returns the position of a Pair.
+func (p Pair) Position() uint32 { return uint32(p) }
+
+func (b bucket) length() int       { return int(binary.LittleEndian.Uint16(b.Page[:])) }
+func (b bucket) setLength(n int)   { binary.LittleEndian.PutUint16(b.Page[:], uint16(n)) }
+func (b bucket) sharedBits() uint8 { return b.Page[2] }
+func (b bucket) from(i int) []byte { return b.Page[(i+1)*pairSize:] }
+func (b bucket) at(i int) Pair     { return Pair(binary.LittleEndian.Uint64(b.from(i))) }
+
+// search returns the index of the first pair that is not less than p.
+func (b bucket) search(p Pair) int {
+	return sort.Search(b.length(), func(i int) bool { return b.at(i) >= p })
+}
+
+func (h *Hash) pageOf(k Key) uint32 { return h.directory[k>>(32-h.bits)] }
+
+// Positions yields those of a key. The Hash must not be used meanwhile.
+func (h *Hash) Positions(k Key) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		b := bucket{h.Read(h.pageOf(k))}
+		for i := b.search(NewPair(k, 0)); i < b.length() && b.at(i).Key() == k; i++ {
+			if !yield(b.at(i).Position()) {
+				return
+			}
+		}
+	}
+}
+
+// Insert adds a pair. One key can have up to 500 positions. Pairs that are inserted in ascending order take the fewest reads.
+func (h *Hash) Insert(p Pair) {
+	b := bucket{h.Change(h.pageOf(p.Key()))}
+	for b.length() == pairsPerBucket && h.err == nil {
+		h.split(p.Key())
+		b = bucket{h.Change(h.pageOf(p.Key()))}
+	}
+	if h.err != nil { // a lost page no longer says which keys it is for
+		return
+	}
+	i := b.search(p)
+	copy(b.from(i+1), b.from(i))
+	binary.LittleEndian.PutUint64(b.from(i), uint64(p))
+	b.setLength(b.length() + 1)
+}
+
+// Delete removes a pair, if it is there.
+func (h *Hash) Delete(p Pair) {
+	b := bucket{h.Change(h.pageOf(p.Key()))}
+	if i := b.search(p); i < b.length() && b.at(i) == p {
+		copy(b.from(i), b.from(i+1))
+		b.setLength(b.length() - 1)
+	}
+}
+
+// split moves the upper half of the keys that belong into k's page to a new page.
+func (h *Hash) split(k Key) {
+	lower := bucket{h.Change(h.pageOf(k))}
+	shared := lower.sharedBits() + 1
+	if shared > h.bits {
+		h.doubleDirectory()
+	}
+	boundary := (k>>(32-shared) | 1) << (32 - shared)
+	kept := lower.search(NewPair(boundary, 0))
+	lower.Page[2] = shared
+	upper := bucket{new(*lower.Page)}
+	copy(upper.from(0), lower.from(kept))
+	upper.setLength(lower.length() - kept)
+	lower.setLength(kept)
+	*h.Change(h.pages) = *upper.Page
+	first := int(boundary >> (32 - h.bits))
+	for i := range 1 << (h.bits - shared) {
+		h.directory[first+i] = h.pages
+	}
+	h.pages++
+}
+
+func (h *Hash) doubleDirectory() {
+	doubled := make([]uint32, 2*len(h.directory))
+	for i := range doubled {
+		doubled[i] = h.directory[i/2]
+	}
+	h.directory = doubled
+	h.bits++
+}
