@@ -21,7 +21,7 @@ func (s set) has(name string) bool {
 
 // Each ends with a space, so that + joins them.
 const (
-	basics      set = "internal/durable internal/locks internal/memo internal/paged internal/poll internal/version internal/wait internal/locate internal/linux/... internal/text/... "
+	basics      set = "internal/bigtemp internal/durable internal/locks internal/memo internal/paged internal/poll internal/version internal/wait internal/locate internal/linux/... internal/text/... "
 	decisions   set = "model/... "
 	nouns       set = "model/state model/budget model/types model/rights model/image model/migration model/ospackage "
 	apiTypes    set = "node/api cli/words "

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/child"
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/internal/dashboard"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -90,7 +91,7 @@ func (d *devCluster) prepare(data string) (err error) {
 		return fmt.Errorf("find own executable: %w", err)
 	}
 	if data == "" {
-		if d.dir, err = os.MkdirTemp("", "isonomia-dev-"); err != nil {
+		if d.dir, err = os.MkdirTemp(bigtemp.Dir(), "isonomia-dev-"); err != nil {
 			return err
 		}
 		return os.Chmod(d.dir, devDirMode)

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
@@ -48,7 +49,7 @@ func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove f
 	if len(all) == 0 {
 		return func() {}, nil
 	}
-	dir, err := os.MkdirTemp("", "isonomia-images-")
+	dir, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-images-")
 	if err != nil {
 		return func() {}, err
 	}

@@ -20,6 +20,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -94,7 +95,7 @@ func (b *blobs) create(d v1.Descriptor) (blobFile, error) {
 			return blobFile{File: f}, nil
 		}
 	}
-	f, err := os.CreateTemp("", "isonomia-layer-")
+	f, err := os.CreateTemp(bigtemp.Dir(), "isonomia-layer-")
 	return blobFile{f, true}, err
 }
 

@@ -15,6 +15,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
@@ -45,7 +46,7 @@ func CacheDir(getenv func(string) string) string {
 	if home := getenv("HOME"); home != "" {
 		return filepath.Join(home, ".cache", "isonomia")
 	}
-	return filepath.Join(os.TempDir(), fmt.Sprintf("isonomia-cache-%d", os.Geteuid()))
+	return filepath.Join(bigtemp.Dir(), fmt.Sprintf("isonomia-cache-%d", os.Geteuid()))
 }
 
 // Download returns the path of a cached copy of url, and downloads it if necessary. digest is the expected SHA-256 in

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -81,7 +82,7 @@ func (t templates) list(pkg string) (names []string) {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return t.inDirectory(pkg)
 	}
-	work, err := os.MkdirTemp("", "isonomia-templates-")
+	work, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-templates-")
 	if err == nil {
 		defer durable.RemoveAll(work)
 		if pack.PackageFiles(file, work, state.TemplateSuffix) != nil { // a template may be a hard link to another file

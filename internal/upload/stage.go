@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -43,7 +44,7 @@ func newDir() *node { return &node{mode: fs.ModeDir, entries: map[string]*node{}
 
 // NewStage returns an empty Stage.
 func NewStage() (*Stage, error) {
-	spool, err := os.CreateTemp("", "isonomia-package-")
+	spool, err := os.CreateTemp(bigtemp.Dir(), "isonomia-package-")
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,16 @@
+package bigtemp
+
+import "syscall"
+
+// These are TMPFS_MAGIC and W_OK. Package unix has them, but clients must build without it.
+const (
+	tmpfs    = 0x01021994
+	mayWrite = 2
+)
+
+func isInMemory(dir string) bool {
+	var fs syscall.Statfs_t
+	return syscall.Statfs(dir, &fs) == nil && fs.Type == tmpfs
+}
+
+func isWritable(dir string) bool { return syscall.Access(dir, mayWrite) == nil }
