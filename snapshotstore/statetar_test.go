@@ -128,7 +128,7 @@ func TestImportRefuses(t *testing.T) {
 		"empty name":          {tarOf(t, file("a//b")), ErrTar},
 		"long name":           {tarOf(t, file(strings.Repeat("a", 256))), ErrTar},
 		"long path":           {tarOf(t, file(strings.Repeat(strings.Repeat("a", 200)+"/", 100)+"b")), tree.ErrPathTooLong},
-		"deep":                {tarOf(t, file(strings.Repeat("a/", 300)+"b")), tree.ErrTooDeep},
+		"deep":                {tarOf(t, file(strings.Repeat("a/", 2100)+"b")), tree.ErrTooDeep},
 		"beneath a file":      {tarOf(t, file("a"), file("a/b")), ErrTar},
 		"beneath a symlink":   {tarOf(t, tar.Header{Typeflag: tar.TypeSymlink, Name: "l", Linkname: "/etc"}, file("l/passwd")), ErrTar},
 		"over a directory":    {tarOf(t, file("a/b"), file("a")), ErrTar},

@@ -54,6 +54,10 @@ type Unpacker struct {
 	suffix  string  // files and links without it are left out
 	entries int
 	room    int64
+	// isSnapshot says that the archive is the operator's own data, which no limit may keep from them.
+	isSnapshot bool
+	lastParent string // the directory of the last entry, which exists
+	block      []byte // for addSparse
 }
 
 // entry is the metadata of one file in an archive.
@@ -62,13 +66,6 @@ type entry struct {
 	mode     fs.FileMode
 	time     time.Time
 	uid, gid int
-}
-
-// Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
-func Snapshot(r io.Reader, dir string) error {
-	return onDisk(dir, func(root target) error {
-		return unpack(root, os.Geteuid() == 0, 1<<62, func(u *Unpacker) error { return u.tar(r) })
-	})
 }
 
 func unpack(root target, owners bool, room int64, read func(*Unpacker) error) error {
@@ -94,6 +91,15 @@ func (u *Unpacker) tar(r io.Reader) error {
 			return fmt.Errorf("read the archive: %w", err)
 		}
 		e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
+		if u.isSnapshot && h.Typeflag == tar.TypeFifo {
+			if err := u.pipe(e); err != nil {
+				return fmt.Errorf("%s: %w", e.name, err)
+			}
+			continue
+		}
+		if u.isSnapshot && h.Typeflag == tar.TypeDir {
+			e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
+		}
 		switch h.Typeflag {
 		case tar.TypeXGlobalHeader: // git archive writes one
 			continue
@@ -118,10 +124,11 @@ func clean(name string) string { return path.Clean(strings.TrimPrefix(name, "/")
 
 // parent makes the directory that an entry is in, if the archive has none.
 func (u *Unpacker) parent(e entry) error {
-	if u.entries++; u.entries > maxEntries {
+	if u.entries++; u.entries > maxEntries && !u.isSnapshot {
 		return fmt.Errorf("the archive has more than %d entries", maxEntries)
 	}
-	if up := path.Dir(e.name); up != "." {
+	if up := path.Dir(e.name); up != "." && up != u.lastParent {
+		u.lastParent = up
 		return u.root.MkdirAll(up, 0o755)
 	}
 	return nil
@@ -146,7 +153,11 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 	if err := u.parent(e); err != nil || !strings.HasSuffix(e.name, u.suffix) {
 		return err
 	}
-	n, err := u.root.Add(e.name, io.LimitReader(content, u.room+1))
+	add := u.root.Add
+	if u.isSnapshot {
+		add = u.addSparse
+	}
+	n, err := add(e.name, io.LimitReader(content, u.room+1))
 	if u.room -= n; u.room < 0 && err == nil {
 		err = fmt.Errorf("the archive has more than %d GiB", maxBytes>>30)
 	}

@@ -6,11 +6,15 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 const paxXattr = "SCHILY.xattr." // as GNU tar, libarchive and star have it
+
+// escapedEquals stands for a character that PAX does not allow in a name, as in GNU tar.
+const escapedEquals = "%3D"
 
 // Export writes a snapshot as a tar archive in the PAX format, which any tar reads. Owners are numbers, extended
 // attributes are SCHILY.xattr records, and holes become zeros.
@@ -49,7 +53,7 @@ func (x *exporter) entry(path string, e *tree.Entry) error {
 		if h.PAXRecords == nil {
 			h.PAXRecords = map[string]string{}
 		}
-		h.PAXRecords[paxXattr+a.Name] = a.Value
+		h.PAXRecords[paxXattr+strings.ReplaceAll(a.Name, "=", escapedEquals)] = a.Value
 	}
 	switch e.Kind {
 	case tree.Dir:

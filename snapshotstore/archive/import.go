@@ -19,7 +19,7 @@ import (
 var ErrTar = errors.New("archive refused")
 
 // Limits are the default limits of an archive.
-var Limits = tree.Limits{Entries: 1_000_000, Files: 1_000_000, Bytes: 1 << 40, Depth: 256, Path: 16 << 10}
+var Limits = tree.Limits{Entries: 1_000_000, Files: 1_000_000, Bytes: 1 << 40, Depth: 2048, Path: 16 << 10}
 
 // Options configure Import.
 type Options struct {
@@ -259,7 +259,7 @@ func entryOf(h *tar.Header) (*tree.Entry, error) {
 	e.Meta = tree.Meta{UID: uint32(h.Uid), GID: uint32(h.Gid), Time: tree.TimeOf(h.ModTime)}
 	for name, value := range h.PAXRecords {
 		if name, ok := strings.CutPrefix(name, paxXattr); ok && tree.KeptXattr(name) {
-			e.Xattrs = append(e.Xattrs, tree.Xattr{Name: name, Value: value})
+			e.Xattrs = append(e.Xattrs, tree.Xattr{Name: strings.ReplaceAll(name, escapedEquals, "="), Value: value})
 		}
 	}
 	tree.SortXattrs(e.Xattrs)

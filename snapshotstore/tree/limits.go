@@ -36,7 +36,7 @@ type Limits struct {
 // into PATH_MAX with a prefix.
 var (
 	PackageLimits  = Limits{Entries: 400_000, Files: 200_000, Bytes: 16 << 30, Depth: 128, Path: 3072}
-	SnapshotLimits = Limits{Entries: 100_000_000, Files: 100_000_000, Bytes: 1 << 50, Depth: 256, Path: 16 << 10}
+	SnapshotLimits = Limits{Entries: 100_000_000, Files: 100_000_000, Bytes: 1 << 50, Depth: 2048, Path: 16 << 10}
 )
 
 // Or returns l with the fields that are 0 taken from defaults.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -170,6 +171,7 @@ func recode(ctx context.Context, from, to *snapshotstore.Store, tree string, opt
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup
 	exporting.Go(func() { w.CloseWithError(from.ExportTar(ctx, root, w)) })
+	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // the store has accepted it before
 	info, err := to.ImportTar(ctx, r, opts)
 	r.CloseWithError(err)
 	exporting.Wait()

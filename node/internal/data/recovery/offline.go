@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -110,7 +111,11 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	if path != "" {
+	fitsTwice := !disk.IsFull(disk.RoomFor(scratch, 2*snap.Size))
+	if path != "" || !fitsTwice { // a stream needs more requests
+		if path == "" && progress != nil {
+			w = &countingWriter{Writer: w, total: snap.Size, progress: progress}
+		}
 		return o.src.stream(ctx, store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 			return volumes.Export(snap, w, func(w io.Writer) error { return from.ExportPart(ctx, root, path, w) })
 		})
@@ -120,4 +125,18 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 		return err
 	}
 	return volumes.Export(snap, w, func(w io.Writer) error { return store.ExportTar(ctx, root, w) })
+}
+
+// countingWriter reports how much of a snapshot has been written as an archive.
+type countingWriter struct {
+	io.Writer
+	done, total int64
+	progress    func(done, total int64)
+}
+
+func (w *countingWriter) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
+	w.done += int64(n)
+	w.progress(min(w.done, w.total), w.total) // the archive has headers too
+	return n, err
 }

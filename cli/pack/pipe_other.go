@@ -1,0 +1,10 @@
+//go:build !linux
+
+package pack
+
+import (
+	"errors"
+	"os"
+)
+
+func makePipe(*os.Root, string) error { return errors.ErrUnsupported }
