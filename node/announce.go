@@ -65,14 +65,19 @@ func newLooks() *looks {
 // begin returns the channel to close at the end of this round.
 func (l *looks) begin() chan struct{} { return *l.next.Swap(new(make(chan struct{}))) }
 
+// ask has a round begin soon.
+func (l *looks) ask() {
+	select {
+	case l.wanted <- struct{}{}:
+	default:
+	}
+}
+
 // lookAgain returns when this node has examined its machine anew, and has tried to announce any change.
 func (n *Node) lookAgain(ctx context.Context) error {
 	n.agent.Lacks.Expire()
 	looked := *n.looks.next.Load()
-	select {
-	case n.looks.wanted <- struct{}{}:
-	default:
-	}
+	n.looks.ask()
 	wait.Until(ctx, time.Time{}, looked)
 	return ctx.Err()
 }

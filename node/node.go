@@ -302,7 +302,8 @@ func (n *Node) openRaft(context.Context) error {
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
 	n.content, err = content.Open(content.Config{Node: n.id.ID, Dir: n.dir.packages(), Objects: n.store, Replica: n.fsm, Peers: n.peers, Probe: n.mesh.Probe, Asker: access.Node,
 		Evict: func(ctx context.Context, snap state.Snapshot) (string, error) { return n.api.Depot().Evict(ctx, snap) }, Emit: n.emit, Stages: n.dir.join("stage"),
-		Move: func(pkg, to string, needed func() bool) (bool, error) { return n.agent.MovePackage(pkg, to, needed) }, Log: n.log})
+		AnnounceRoom: func() { n.looks.ask() },
+		Move:         func(pkg, to string, needed func() bool) (bool, error) { return n.agent.MovePackage(pkg, to, needed) }, Log: n.log})
 	if err != nil {
 		return err
 	}
@@ -385,8 +386,8 @@ func (n *Node) openAgent(context.Context) error {
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe, MeshAddresses: n.mesh.Addresses,
 		Replica: recalling{replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
-		FetchProcessImage: n.content.UnpackForProcess,
-		Emit:              n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
+		FetchProcessImage: n.content.UnpackForProcess, EvictPackages: n.content.EvictPackages,
+		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		},

@@ -591,7 +591,7 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.note("%s: report %s of %s was lost", n.id, phase, r.Key)
 			return
 		}
-		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap, Switchover: switchover, Generation: generation,
+		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap, Switchover: switchover, Unsaved: phase == state.Saved && snap == nil && switchover == "", Generation: generation,
 			Unloadable: phase == state.Failed && s.rejects(st.Custody.At(r.CustodyKey()))}}})
 		s.note("%s: report %s of %s: %+v", n.id, phase, b.step.Instance, res)
 	}
@@ -652,10 +652,11 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}
-		if switchover = state.SwitchoverTo(st, r); switchover == "" {
-			snap = &state.Snapshot{ID: fmt.Sprintf("%s=%d", r.Service, s.diskOf(n, r)[r.Service])}
-		} else {
+		isOptional := state.MayEndUnsaved(st, r)
+		if switchover = state.SwitchoverTo(st, r); switchover != "" {
 			s.wal.switchovers++
+		} else if isTooLarge := isOptional && claim%4 == 0; !isTooLarge {
+			snap = &state.Snapshot{ID: fmt.Sprintf("%s=%d", r.Service, s.diskOf(n, r)[r.Service]), Optional: isOptional}
 		}
 		report(state.Saved, "")
 	case reconcile.StepRestore:

@@ -665,6 +665,7 @@ func (p *parser) state(d *serviceDecl, b block) {
 		Keep:   p.read.intOf(c.has("keep"), 1, state.MaxSnapshots, state.DefaultKeep),
 		Daily:  p.read.intOf(c.has("keep_daily"), 0, state.MaxSnapshots, 0), Weekly: p.read.intOf(c.has("keep_weekly"), 0, state.MaxSnapshots, 0), Monthly: p.read.intOf(c.has("keep_monthly"), 0, state.MaxSnapshots, 0),
 		NotAtUpgrade: !p.read.boolOf(c.has("at_upgrade"), true),
+		AtUpgrade:    p.read.boolOf(c.has("at_upgrade"), false),
 		NotOffsite:   !p.read.boolOf(c.has("offsite"), true),
 		TakeOver:     p.read.orNever(c.has("take_over"), time.Second, 30*24*time.Hour, 0),
 	}

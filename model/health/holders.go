@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -87,12 +88,12 @@ func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
 	e.add(p)
 }
 
-// checkSecondCopy says why other managers have no recent second copy. It is a default, so its lack alarms nobody.
+// checkSecondCopy says why other managers have no recent second copy.
 func (e *examination) checkSecondCopy(r *state.Instance) {
 	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
 		return
 	}
-	why := "no other manager has room to spare"
+	why := "no other manager has room to spare. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
 	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
 		newest, exists := e.newestOwn(r.CustodyKey())
 		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isCopyOverdue(r, newest, 2) {
@@ -100,7 +101,7 @@ func (e *examination) checkSecondCopy(r *state.Instance) {
 		}
 		why = e.s.NodeName(id) + " has not fetched it"
 	}
-	e.add(Problem{Code: CopiesMissing, Severity: Info, System: r.System, Service: r.Service, Hint: "isonomia df",
+	e.add(Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia df",
 		Message: withReason(r.Service+" gets no new second copy", why)})
 }
 

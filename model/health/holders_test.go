@@ -80,7 +80,7 @@ func TestCopiesBeforeFirstSnapshot(t *testing.T) {
 		"scheduled":            {2, "copies = 2\nevery = \"24h\"", "", Info, "is due at"},
 		"default":              {2, "second_copy = true", "", "", ""},
 		"default on one node":  {1, "second_copy = true", "", "", ""},
-		"default without room": {2, "second_copy = true", state.SickFull, Info, "no other manager has room"},
+		"default without room": {2, "second_copy = true", state.SickFull, Warning, "no other manager has room"},
 	} {
 		c := modeltest.NewCluster(t, k.nodes)
 		c.Upgrade()
@@ -98,9 +98,9 @@ func TestCopiesBeforeFirstSnapshot(t *testing.T) {
 	}
 }
 
-func TestFailingSecondCopyAlarmsNobody(t *testing.T) {
+func TestFailingSecondCopyIsAWarning(t *testing.T) {
 	t.Parallel()
-	for more, want := range map[string]Severity{"": Info, "copies = 2": Warning} {
+	for more, want := range map[string]Severity{"": Warning, "copies = 2": Warning} {
 		c := modeltest.NewCluster(t, 2)
 		c.Upgrade()
 		c.Run(modeltest.Service("db", "state {\nsecond_copy = true\n"+more+"\n}"))

@@ -43,7 +43,6 @@ func (e *examination) scheduleProblem(r state.Instance) Problem {
 	}
 	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.WhyScheduled(e.s, r, e.seen.Now) == plan.WhySecondCopy
 	if isUnasked {
-		p.Severity = Info
 		p.Hint = "isonomia df" // a snapshot by hand would take the room that this one leaves
 	}
 	return p

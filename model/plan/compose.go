@@ -705,7 +705,7 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 }
 
 func (c *composer) manifest() Manifest {
-	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services, c.in.State.Version), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))
@@ -721,11 +721,13 @@ func (c *composer) manifest() Manifest {
 	return m
 }
 
-func policies(services []*config.Service) map[string]state.StatePolicy {
+func policies(services []*config.Service, version int) map[string]state.StatePolicy {
 	out := map[string]state.StatePolicy{}
 	for _, s := range services {
 		if s.State != nil && s.State.Managed {
-			out[s.Name] = *s.State
+			p := *s.State
+			p.AtUpgrade = p.AtUpgrade && version >= state.OptionalSnapshotVersion // until then each such snapshot is required
+			out[s.Name] = p
 		}
 	}
 	return out

@@ -73,8 +73,7 @@ func withoutPartners(s *state.State, system string, surplus []string) []string {
 		if snap.IsChain() && keptChains[snap.Archive.Chain] {
 			return includes(newest[snap.Service]) || slices.ContainsFunc(kept, includes)
 		}
-		isInTheWay := snap.SecondCopy && givesWay(s, snap)
-		return !isInTheWay && slices.ContainsFunc(SortedValues(newest), includes)
+		return slices.ContainsFunc(SortedValues(newest), includes)
 	})
 }
 

@@ -109,13 +109,20 @@ func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 	compare("keep_daily", was.Daily, is.Daily)
 	compare("keep_weekly", was.Weekly, is.Weekly)
 	compare("keep_monthly", was.Monthly, is.Monthly)
-	compare("at_upgrade", !was.NotAtUpgrade, !is.NotAtUpgrade)
+	compare("at_upgrade", describeAtUpgrade(was), describeAtUpgrade(is))
 	compare("freeze", was.Freeze, is.Freeze)
 	compare("drill", orNever(was.Drill), orNever(is.Drill))
 	if was.Verify != is.Verify {
 		reasons = append(reasons, "verify changed")
 	}
 	return reasons
+}
+
+func describeAtUpgrade(p state.StatePolicy) string {
+	if !p.AtUpgrade && !p.NotAtUpgrade {
+		return "the default"
+	}
+	return fmt.Sprint(p.AtUpgrade)
 }
 
 // failoverWait returns the take_over that is in effect, written or not; 0 = never.

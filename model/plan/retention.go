@@ -33,11 +33,18 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 			}
 		}
 	}
+	var inTheWay []string
+	for key, snap := range s.Snapshots.Refs(system + "/") {
+		if givesWay(s, *snap) {
+			inTheWay = append(inTheWay, key)
+		}
+	}
 	if len(keys) == 0 {
-		return nil
+		return inTheWay
 	}
 	needed := neededByRollback(s, system)
-	return withoutPartners(s, system, slices.DeleteFunc(keys, func(key string) bool { return needed[key] }))
+	keys = slices.DeleteFunc(keys, func(key string) bool { return needed[key] || slices.Contains(inTheWay, key) })
+	return append(withoutPartners(s, system, keys), inTheWay...)
 }
 
 func isIncidental(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresApart }

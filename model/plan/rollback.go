@@ -154,7 +154,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	}
 	c.keepOwners()
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
-	m := Manifest{Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
+	m := Manifest{Instances: instances, Policies: policies(kept, c.in.State.Version), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, SortedValues(c.reserved))
 	m.publish(ingresses(parsed, in.Excluded))

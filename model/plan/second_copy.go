@@ -217,7 +217,7 @@ func spentSecondCopies(s *state.State, component string, p state.StatePolicy, ke
 		isElsewhere := slices.ContainsFunc(snap.Holders, func(id string) bool { return id != home })
 		isRecent := newer < most || isElsewhere && newerElsewhere < most
 		isSpent := !isRecent && !kept[snap.Generation] && slices.Contains(state.Expired(s, system, service, state.StatePolicy{}), snap.Key())
-		if isSpent || givesWay(s, snap) {
+		if isSpent {
 			keys = append(keys, snap.Key())
 		}
 		if snap.Bad() {
@@ -231,15 +231,41 @@ func spentSecondCopies(s *state.State, component string, p state.StatePolicy, ke
 	return keys
 }
 
-// givesWay reports whether a second copy takes room that services need. With a remote, it is evicted instead.
+// givesWay reports whether a snapshot that nobody has asked for takes room that services need. With a remote, it is evicted instead.
 func givesWay(s *state.State, snap state.Snapshot) bool {
 	component := snap.CustodyKey()
 	p := s.PolicyOf(component)
-	if !s.CanDoWithout(snap) || p.Copies > 1 || len(HoldingRemotes(s, component)) > 0 {
+	if !s.CanDoWithout(snap) || p.Copies > 1 || len(HoldingRemotes(s, component)) > 0 || !snap.SecondCopy && isDeploying(s, snap.System) {
 		return false
 	}
 	return slices.ContainsFunc(snap.Holders, func(id string) bool {
 		disk, known := diskOf(s.Nodes.At(id))
 		return known && disk.NeedsBack(snap.Size)
 	})
+}
+
+// isDeploying reports whether a deployment may yet be rolled back with its data.
+func isDeploying(s *state.State, system string) bool {
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	return in.Outcome == state.Running
+}
+
+// FreeForSecondCopies returns how many bytes a manager must announce as free to get the second copies that no manager has room
+// for; 0 if there are none.
+func FreeForSecondCopies(s *state.State, node string) (free int64) {
+	disk, known := diskOf(s.Nodes.At(node))
+	if !known || !MayHoldSecondCopies(s.Nodes.At(node)) {
+		return 0
+	}
+	for component, held := range s.Custody.Refs("") {
+		system, service, _ := state.SplitCustodyKey(component)
+		if held.Node == node || !s.Policy(system, service).SecondCopy || SecondHolder(s, system, service) != "" {
+			continue
+		}
+		size, lacking := secondCopyBytes(s, system, held.Node, node)
+		if needed := budget.Comfort(disk.Size) + lacking; !disk.Spares(size, lacking) && (free == 0 || needed < free) {
+			free = needed // the smallest first: a larger one may be out of reach
+		}
+	}
+	return free
 }

@@ -204,6 +204,9 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	if item.Switchover != "" && item.Switchover != SwitchoverTo(t.s, r) {
 		return Verdict{Code: ErrGate, Reason: t.s.NodeName(item.Switchover) + " cannot take over without a snapshot"}
 	}
+	if item.Unsaved && !MayEndUnsaved(t.s, r) {
+		return Verdict{Code: ErrGate, Reason: "its data need a snapshot"}
+	}
 	was := r.Phase
 	r.Alone = r.Alone || item.Alone
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
@@ -221,6 +224,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		t.use(r)
 	case r.Phase == Active:
 		t.use(r)
+	case r.Phase == Saved && item.Unsaved: // its successor finds the data where they are
 	case r.Phase == Saved && r.storedAsleep() && item.Switchover == "":
 		snap := keepSnapshot(t.s, r, *item.Snapshot, c)
 		putCustody(t.s, r.CustodyKey(), Custody{Snapshot: snap.ID, From: r.Node, Carrier: r.Carrier, Epoch: t.index, Timeline: t.s.Custody.At(r.CustodyKey()).Timeline})
@@ -314,7 +318,7 @@ func reportFits(r Instance, item Report) bool {
 	case Sleeping:
 		return r.Phase == Sleeping && r.Called && r.OnDemand != nil
 	case Saved:
-		return r.Phase == Saving && item.Claim == r.Claim && (item.Snapshot != nil && item.Snapshot.ID != "" || item.Switchover != "")
+		return r.Phase == Saving && item.Claim == r.Claim && (item.Snapshot != nil && item.Snapshot.ID != "" || item.Switchover != "" || item.Unsaved)
 	case Restored:
 		return r.Phase == Restoring && item.Claim == r.Claim && item.Snapshot != nil && item.Snapshot.ID != ""
 	case Failed:

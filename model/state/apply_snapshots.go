@@ -27,6 +27,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
+	snap.Optional = snap.Optional && snap.Incidental && s.Version >= OptionalSnapshotVersion
 	snap.Archive = keptArchive(s, snap.Archive)
 	snap.Contents = contentsOf(s, snap)
 	snap.Volume = volumeLabel(s, snap.CustodyKey())
@@ -41,6 +42,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
 		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
+		last.Optional = (last.Optional || last.SecondCopy && snap.Optional) && (snap.Optional || snap.SecondCopy)
 		if last.SecondCopy && !snap.SecondCopy {
 			last.SecondCopy = false
 			last.Why = snap.Why
@@ -83,6 +85,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 	}
 	snap.Worth = ""
 	snap.SecondCopy = false
+	snap.Optional = false
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
 	snap.Archive = Archive{} // the restored data begin a chain of their own

@@ -284,6 +284,8 @@ type Report struct {
 	Unloadable bool `cbor:"10,keyasint,omitempty"`
 	// Switchover stands in a report of Saved for the snapshot: it is the node of SwitchoverTo. Since Version 10.
 	Switchover string `cbor:"11,keyasint,omitempty"`
+	// Unsaved stands in a report of Saved for the snapshot, if MayEndUnsaved. Since Version 21.
+	Unsaved bool `cbor:"72,keyasint,omitempty" json:",omitempty"`
 	// RemoteFailed says that a restore could not read its snapshot from a remote. Since Version 17.
 	RemoteFailed bool `cbor:"12,keyasint,omitempty" json:",omitempty"`
 	// Generation is the Reloading.Generation that a report of Reloaded answers. Since Version 13.

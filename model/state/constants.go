@@ -98,6 +98,10 @@ const ApplicationVersion = 18
 // ComparisonVersion is the first version of State that records clean stops and comparisons of a mirror's copies.
 const ComparisonVersion = 20
 
+// OptionalSnapshotVersion is the first version of State in which an update may go ahead without its automatic snapshot, and
+// in which such a snapshot gives way on a full disk.
+const OptionalSnapshotVersion = 21
+
 // MaxCutStores bounds the stores that are cut together.
 const MaxCutStores = 32
 

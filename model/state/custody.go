@@ -109,6 +109,8 @@ type Snapshot struct {
 	Remote string `cbor:"42,keyasint,omitempty" json:",omitempty"`
 	// SecondCopy says that only StatePolicy.SecondCopy has asked for these data. It is Incidental too. Since Version 18.
 	SecondCopy bool `cbor:"64,keyasint,omitempty" json:",omitempty"`
+	// Optional says that it was taken before an update that would have gone ahead without it. Since Version 21.
+	Optional bool `cbor:"72,keyasint,omitempty" json:",omitempty"`
 	// Worth is for a salvaged snapshot. Since Version 17.
 	Worth StrayWorth `cbor:"43,keyasint,omitempty" json:",omitempty"`
 	// Volume names the shared volume for which its server stood in: see DataSet. Since Version 17.

@@ -32,6 +32,8 @@ type StatePolicy struct {
 	Monthly int `cbor:"7,keyasint,omitempty"`
 	// NotAtUpgrade says that no snapshot is taken when a deployment replaces the service or what uses it.
 	NotAtUpgrade bool `cbor:"8,keyasint,omitempty"`
+	// AtUpgrade says that such a deployment fails without that snapshot. Since Version 21.
+	AtUpgrade bool `cbor:"72,keyasint,omitempty" json:",omitempty"`
 	// TakeOver is how long the state's node must be fenced before another node continues from the newest available snapshot.
 	// 0 means plan.DefaultTakeOver if the policy has copies and a schedule, else never. A negative value means never.
 	TakeOver time.Duration `cbor:"9,keyasint,omitempty"`

@@ -5,7 +5,7 @@ import "slices"
 // CanDoWithout reports whether a snapshot may be dropped although it is the newest: nobody asked for it, nothing is about to
 // load it, and its service runs on a sound node. Apply reads this.
 func (s *State) CanDoWithout(snap Snapshot) bool {
-	if !snap.SecondCopy {
+	if !snap.SecondCopy && !snap.Optional {
 		return false
 	}
 	held := s.Custody.At(snap.CustodyKey())

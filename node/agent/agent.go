@@ -33,6 +33,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/chores"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -103,6 +104,9 @@ type Config struct {
 	// Probe makes one round trip to another node. Without it, State alone says which nodes are up.
 	Probe func(ctx context.Context, node string) error
 
+	// EvictPackages deletes old packages until so many bytes of the disk are free, if they can make up for the lack. Optional.
+	EvictPackages func(ctx context.Context, free int64)
+
 	// FetchProcessImage is FetchPackage for an image that is to run outside of a container, whatever its instances need.
 	FetchProcessImage func(ctx context.Context, tree string) error
 }
@@ -142,6 +146,7 @@ type Agent struct {
 	batch     *reports.Batcher
 	ahead     locks.ByName // components of which a snapshot ahead of an upgrade is taken
 	paused    locks.ByName // instances that are frozen or stopped for a snapshot
+	forecasts *forecast.Forecaster
 	schedule  schedule
 	scratch   chan struct{} // capacity 1: the scratch directory is in use
 	changed   chan struct{} // capacity 1: own changed
@@ -157,7 +162,8 @@ type Agent struct {
 
 	retrying atomic.Bool // the timer of retrySoon runs
 
-	mirrorLooks sync.Map // of mirrorLook, by system
+	mirrorLooks     sync.Map // of mirrorLook, by system
+	updateSnapshots sync.Map // of updateSnapshot, by component
 }
 
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
@@ -174,6 +180,7 @@ func newOn(h host, cfg Config) *Agent {
 		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.schedule.running, a.schedule.failed, a.scratch = map[*rpc.CutRequest]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
+	a.forecasts = forecast.New(cfg.Node, cfg.States)
 	a.schedule.ended = make(chan struct{})
 	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}
 	a.comparisons.kept.path = filepath.Join(cfg.Dir, "baselines.json")

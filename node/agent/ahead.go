@@ -18,13 +18,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
-// Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
-// states of its direct dependencies. A state that can be copied while its service runs is saved before anything stops, and a failure ends
-// the deployment. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
-// The state of a service that is stopped or has failed is saved at once. So are plan.StatesBehind, but their failure is only a warning.
+// Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state, the
+// states of its direct dependencies, and plan.StatesBehind. A state that can be copied while its service runs is saved before anything
+// stops. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
+// The state of a service that is stopped or has failed is saved at once. before_update.go has what these snapshots may cost.
 
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
@@ -48,32 +49,36 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || !plan.Endangers(s, r.InstanceSpec, used) {
 			continue
 		}
-		err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)
-		if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
-			err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
-		}
+		err := a.saveBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
+			err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)
+			if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
+				err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
+			}
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, g.Number, err)
 		}
 	}
-	a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
-	return ctx.Err()
+	return a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
 }
 
 // saveStatesBehind saves the data that r can change through other programs.
-func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) {
+func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) error {
 	for _, used := range plan.StatesBehind(s, r) {
 		at, up := s.Nodes.Get(s.Custody.At(used.CustodyKey()).Node)
 		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) {
 			continue
 		}
 		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
-		if err := a.askAhead(ctx, at.ID, of); err != nil && ctx.Err() == nil {
-			text := fmt.Sprintf("it can change the data of %s, which got no snapshot ahead of generation %d: %v", used.Service, generation, err)
-			a.instances.warnings.Store(startWarning{r.Key, used.Service}, text)
-			a.cfg.emit("state-failed", r, "%s", text)
+		err := a.saveBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
+		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
+			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, generation, err)
+		} else if err != nil { // if its data are migrated or moved, they are saved for that
+			a.warnOfNoSnapshot(s, r, used, err)
 		}
 	}
+	return nil
 }
 
 // askAhead has a node save a state that stays in use.
@@ -110,6 +115,9 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 	s := a.cfg.Replica.State()
 	if _, taken := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Before >= generation }); taken {
 		return nil
+	}
+	if known := a.updateSnapshotOf(r.CustodyKey(), generation); known.refusal != nil {
+		return known.refusal
 	}
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
 	if reconcile.IsRestoring(s, r.System) {
@@ -182,9 +190,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		return nil // it cannot be copied while it runs, and is not stopped
 	}
 	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
-		if _, err := a.instances.dump(ctx, s, old, data.Running); err != nil {
-			a.cfg.Log.Info("no copy ahead of an upgrade", "service", r.Service, "err", err) // the pause is longer
-		}
+		a.warmBeforeStop(ctx, s, old, generation)
 		return nil
 	}
 	return a.takeAhead(ctx, of, prepared)
@@ -225,13 +231,16 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	}
 	var d data.Dumped
 	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
-		d, err = a.instances.dumpUnsaved(ctx, s, of, prepared)
+		d, err = a.dumpUnsaved(ctx, s, of, prepared)
 	} else if types.Of(r.Spec.Type).Archives {
 		return a.archiveAhead(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
-		d, err = a.instances.dumpActive(ctx, s, r)
+		err = a.withinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
+			d, err = a.instances.dumpActive(ctx, s, r)
+			return err
+		})
 	}
-	if isDamage(err) && reconcile.IsRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
+	if olddata.IsDamage(err) && reconcile.IsRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
 		a.cfg.emit("state-failed", state.InstanceSpec{System: of.System, Service: of.Service, Node: a.cfg.Node}, "no snapshot ahead of generation %d: %v", of.Generation, err)
 		return nil
 	}
@@ -240,6 +249,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	}
 	d.Snapshot.Why, d.Snapshot.Before = reconcile.WhyAhead(s, key, of.Generation)+d.Damage, of.Generation
 	d.Snapshot.Bystander = reconcile.IsBystander(s, key)
+	d.Snapshot.Optional = !d.Snapshot.Stray && !state.RequiresSnapshot(s, state.InstanceSpec{System: of.System, Service: of.Service, Container: of.Container, Node: a.cfg.Node})
 	_, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	return err
 }
@@ -259,13 +269,17 @@ func (i *instances) dumpActive(ctx context.Context, s *state.State, r state.Inst
 }
 
 // dumpUnsaved puts the state of a stopped or failed service into the store, if reconcile.Unsaved says so. It first waits for a stop to end.
-func (i *instances) dumpUnsaved(ctx context.Context, s *state.State, of rpc.AheadRequest, prepared string) (d data.Dumped, err error) {
-	for ; err == nil; s, err = i.cfg.Replica.Wait(ctx, s.Index+1) {
-		switch r, ok := reconcile.Unsaved(s, i.cfg.Node, of.System, of.Service, of.Container, prepared); {
+func (a *Agent) dumpUnsaved(ctx context.Context, s *state.State, of rpc.AheadRequest, prepared string) (d data.Dumped, err error) {
+	for ; err == nil; s, err = a.cfg.Replica.Wait(ctx, s.Index+1) {
+		switch r, ok := reconcile.Unsaved(s, a.cfg.Node, of.System, of.Service, of.Container, prepared); {
 		case !ok:
 			return d, nil
 		case r.Phase != state.Stopping:
-			return i.dumpAsFound(ctx, s, r)
+			err = a.withinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
+				d, err = a.instances.saveStopped(ctx, s, r)
+				return err
+			})
+			return d, err
 		}
 	}
 	return d, err

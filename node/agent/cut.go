@@ -11,12 +11,14 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
 )
 
@@ -48,6 +50,9 @@ type cutStore struct {
 	instance state.Instance
 	method   cutMethod
 	dumped   data.Dumped
+	allowed  budget.Allowance
+	forecast budget.Forecast // of its share in the pause
+	foreseen time.Time       // when that was made
 	position *wal.Position
 	finish   func(context.Context) (data.Dumped, error)
 }
@@ -74,7 +79,7 @@ func (a *Agent) cutHere(ctx context.Context, s *state.State, q rpc.CutRequest, m
 			r.Service = q.Service
 			all[part.Key] = cutOutcome{err: a.changing(r)}
 		case r.Node == a.cfg.Node:
-			c.stores = append(c.stores, &cutStore{part: part, instance: r, why: whyCut(s, q, part)})
+			c.stores = append(c.stores, &cutStore{part: part, instance: r, why: whyCut(s, q, part), allowed: allowanceIn(s, q, part)})
 		}
 	}
 	slices.SortFunc(c.stores, func(x, y *cutStore) int { return cmp.Compare(x.part.Key, y.part.Key) })
@@ -83,6 +88,9 @@ func (a *Agent) cutHere(ctx context.Context, s *state.State, q rpc.CutRequest, m
 	for _, x := range c.stores {
 		if x.method == byOwnCut && x.part.Wanted && x.err == nil {
 			x.Taken, x.err = c.takeAlone(ctx, s, x)
+		}
+		if q.Before > 0 {
+			a.noteRefusal(s, x.instance, q.Before, x.err)
 		}
 		c.tellFailure(ctx, x)
 		all[x.part.Key] = x.cutOutcome
@@ -111,6 +119,7 @@ func (c *nodeCut) run(ctx context.Context) {
 		c.each(ctx, c.hold)
 		c.each(ctx, c.rewarm)
 	}
+	c.limitPause(ctx)
 	if c.hasLostItsCause() {
 		return
 	}
@@ -128,7 +137,10 @@ func (c *nodeCut) isOfOneStore() bool { return len(c.request.Parts) == 1 }
 // hasLostItsCause reports whether the stores here were only taken along, by a store that has failed or a node that has gone on.
 // Otherwise each retry of that one would pause them.
 func (c *nodeCut) hasLostItsCause() bool {
-	hasFailed := func(x *cutStore) bool { return c.isCause(x) && x.err != nil }
+	hasFailed := func(x *cutStore) bool {
+		isNotRetried := c.request.Before > 0 && !x.allowed.Required && isOverBudget(x.err)
+		return c.isCause(x) && x.err != nil && !isNotRetried
+	}
 	isWanted := func(x *cutStore) bool { return x.part.Wanted }
 	isLeftBehind := c.isLate && !slices.ContainsFunc(c.stores, isWanted)
 	return !c.request.ForAll && (isLeftBehind || slices.ContainsFunc(c.stores, hasFailed))
@@ -182,7 +194,7 @@ func (c *nodeCut) meet(ctx context.Context, step rpc.CutStep) {
 }
 
 // warm chooses the method, and copies what it can before the pause.
-func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
+func (c *nodeCut) warm(ctx context.Context, x *cutStore) error {
 	s := c.agent.cfg.Replica.State()
 	r := x.instance
 	hasOnlyDefaults := s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.AskedInterval(s, r.System, r.Service) == 0
@@ -192,14 +204,21 @@ func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
 			return err
 		}
 	}
+	return c.withinAllowance(ctx, s, x, func(ctx context.Context) error { return c.copyInUse(ctx, s, x) })
+}
+
+func (c *nodeCut) copyInUse(ctx context.Context, s *state.State, x *cutStore) (err error) {
+	r := x.instance
 	if x.method = c.methodFor(ctx, s, x); x.method == byArchive || x.method == byOwnCut {
 		return nil
 	}
-	users := data.Running
-	if r.Phase != state.Active { // its callers wait
-		users = data.Ended
+	if r.Phase == state.Active {
+		x.dumped, x.forecast, err = c.agent.warmCopy(ctx, s, r)
+		x.foreseen = time.Now()
+	} else { // its callers wait
+		x.dumped, err = c.agent.instances.dump(ctx, s, r, data.Ended)
 	}
-	if x.dumped, err = c.agent.instances.dump(ctx, s, r, users); err != nil {
+	if err != nil {
 		if now := c.agent.cfg.Replica.State().Instances.At(r.Key); now.Phase != r.Phase || now.Obsolete {
 			return c.agent.changing(r)
 		}
@@ -207,6 +226,9 @@ func (c *nodeCut) warm(ctx context.Context, x *cutStore) (err error) {
 	}
 	if needsPause := r.Phase == state.Active && (x.dumped.Live || r.Spec.Type == types.Volume); !needsPause {
 		x.method = byDump
+	}
+	if x.method == byFreeze {
+		return x.failure(forecast.Judge(x.allowed, x.forecast))
 	}
 	return nil
 }
@@ -319,14 +341,13 @@ func (c *nodeCut) dumpStopped(ctx context.Context, x *cutStore) (func(context.Co
 func (c *nodeCut) pause(ctx context.Context) {
 	c.meet(ctx, rpc.CutHeld)
 	frozen := c.by(byFreeze)
-	// If the time runs out, the largest go without.
-	slices.SortStableFunc(frozen, func(x, y *cutStore) int { return cmp.Compare(x.dumped.Snapshot.Size, y.dumped.Snapshot.Size) })
+	slices.SortStableFunc(frozen, shortestFirst) // if the time runs out, the largest go without
 	archives := c.by(byArchive)
-	pause, err := c.agent.whileFrozen(ctx, instancesOf(frozen), c.writersOf(frozen), func(thaws time.Time) {
+	pause, err := c.agent.whileFrozen(ctx, instancesOf(frozen), c.writersOf(frozen), func(frozenAt time.Time) {
 		var meeting sync.WaitGroup
 		meeting.Go(func() { c.markMoment(ctx, archives) })
 		for _, x := range frozen {
-			x.err = x.failure(c.capture(ctx, x, thaws))
+			x.err = x.failure(c.capture(ctx, x, frozenAt))
 		}
 		meeting.Wait()
 	})
@@ -375,13 +396,22 @@ func (c *nodeCut) markMoment(ctx context.Context, archives []*cutStore) {
 	c.meet(ctx, rpc.CutMarked)
 }
 
-func (c *nodeCut) capture(ctx context.Context, x *cutStore, thaws time.Time) (err error) {
-	for try := 0; try < captureTries && x.finish == nil && time.Now().Before(thaws); try++ {
-		x.finish, err = c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), x.instance)
+func (c *nodeCut) capture(ctx context.Context, x *cutStore, frozenAt time.Time) error {
+	began := time.Now()
+	limit := x.allowed.PauseLimit(x.forecast)
+	err := brokenOffAt(ctx, frozenAt.Add(limit), pauseTooLong(limit), func(ctx context.Context) (err error) {
+		for try := 0; try < captureTries && x.finish == nil && ctx.Err() == nil; try++ {
+			x.finish, err = c.agent.instances.capture(ctx, c.agent.cfg.Replica.State(), x.instance)
+		}
+		if x.finish == nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		return nil
+	})
+	if hasThawed := time.Since(frozenAt) >= stillFor; hasThawed {
+		err = pauseTooLong(stillFor)
 	}
-	if !time.Now().Before(thaws) {
-		return fmt.Errorf("its latest changes could not be copied within %v, the longest time for which its programs may be paused", stillFor)
-	}
+	c.agent.forecasts.NotePause(x.instance.CustodyKey(), x.forecast, time.Since(began), errors.As(err, new(forecast.Refusal)))
 	return err
 }
 
@@ -420,6 +450,7 @@ func (c *nodeCut) record(ctx context.Context, x *cutStore, at time.Time) (err er
 	snap.At = at
 	snap.Why = x.why
 	snap.Before = c.request.Before
+	snap.Optional = snap.Before > 0 && !x.allowed.Required
 	snap.Incidental = x.part.Kind != state.SnapshotRegular
 	isForARestore := snap.Before > 0 && reconcile.IsBystander(s, r.CustodyKey())
 	snap.Bystander = isForARestore || x.part.Kind == state.SnapshotBystander

@@ -32,6 +32,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
+const comparedAsStream = "there was no room for a second copy, so the files were only read, and compared with their hashes"
+
 // A drill is a verification that begins at a remote and ends with a running service. This is its part outside the sandbox:
 // it fills a new data directory's store, and runs the scratch servers. drill_inside.go has the rest.
 

@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
 // States are deleted only on an operator's request. Garbage is an old copy that a move left behind, or the state of an undeployed service,
@@ -265,7 +266,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	}
 	if last {
 		err = g.giveUpState(ctx, s, t)
-	} else if err = g.keepStray(ctx, s, t, g.cfg.States.Dump); evenDamaged && isDamage(err) {
+	} else if err = g.keepStray(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
 		err = nil
 	}
 	if err != nil {

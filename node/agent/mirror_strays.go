@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
-	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
@@ -47,36 +44,14 @@ func (a *Agent) keepMirrorStray(ctx context.Context, s *state.State, r state.Ins
 		return err
 	}
 	t.Stage = stage
-	d, err := a.dumpFormer(ctx, s, t)
+	d, err := a.cfg.oldData().Save(ctx, s, t, olddata.Detached)
 	if err != nil {
 		return err
 	}
 	if worth == replication.LostCommits {
 		d.Snapshot.Worth = state.WorthLostCommits
 	}
-	return a.Garbage.addStray(ctx, s, t, d, "the copy of the mirror that was left on "+a.cfg.Name+d.Damage)
-}
-
-// dumpFormer saves a state as its module does, or else as the files that are there.
-func (a *Agent) dumpFormer(ctx context.Context, s *state.State, t data.Target) (d data.Dumped, _ error) {
-	failure := t.Module.Stop(ctx, t.Instance) // it was in use when its node went
-	if failure == nil {
-		if d, failure = a.cfg.States.DumpUnhurried(ctx, s, t); !isDamage(failure) && !data.IsUnreadable(failure) {
-			return d, failure
-		}
-	}
-	d, err := a.cfg.States.DumpRaw(ctx, s, t, func(in activate.Instance) (activate.Payload, error) {
-		dir := in.StateDir
-		if files, _, _ := statedir.Place(dir).Find(); files != "" && !types.Runs(in.Type) {
-			dir = files
-		}
-		return activate.Payload{Dir: dir, Ownership: true}, nil
-	})
-	if len(d.Left) > 0 {
-		a.cfg.emit(api.EventLeftOut, t.Spec, "the copy of the mirror on %s is saved without %.500s", a.cfg.Name, strings.Join(d.Left, ", "))
-	}
-	d.Damage = fmt.Sprintf(", as it was found (%.200v)", failure)
-	return d, err
+	return a.Garbage.addStray(ctx, s, t, d, "the copy of the mirror that was left on "+a.cfg.Name)
 }
 
 // damagedMirrors deletes the disks of a system's mirror that were set aside because they did not mount.

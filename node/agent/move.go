@@ -135,16 +135,27 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		return
 	}
 	var d data.Dumped
-	if err == nil && wanted == "" {
+	isOptional := state.MayEndUnsaved(s, r)
+	switch {
+	case err != nil:
+	case isOptional:
+		d, err = a.dumpBeforeUpdate(ctx, s, r)
+	case wanted == "":
 		d, err = a.instances.dumpFinal(ctx, s, r)
-	} else if err == nil {
+	default:
 		d, err = a.dumpReturning(ctx, s, r, wanted)
 	}
 	if err != nil {
 		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", err)
 		return
 	}
+	if isOptional && d.Snapshot.ID == "" {
+		a.own.forgetFailure(r.Key)
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Unsaved: true})
+		return
+	}
 	snap := d.Snapshot
+	snap.Optional = isOptional
 	if wanted != "" && snap.ID == "" {
 		snap, _ = s.SnapshotByID(r.CustodyKey(), wanted)
 		snap.Why = "its data were gone; this is the snapshot that it returns to"

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
 // A node may have written after the last snapshot that left it. So its old copy becomes a stray snapshot before it is replaced or deleted.
@@ -33,7 +34,7 @@ func (a *Agent) giveUpOldCopy(ctx context.Context, s *state.State, r state.Insta
 	if mayHaveOwnWrites(s, t) {
 		d, err := a.dumpOldCopy(ctx, s, r, t, by)
 		if err == nil && d.Snapshot.ID != "" {
-			err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement+d.Damage)
+			err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement)
 		}
 		if err != nil {
 			return a.oldCopyError(err)
@@ -91,7 +92,7 @@ func (a *Agent) dumpOldCopy(ctx context.Context, s *state.State, r state.Instanc
 	if there, err := a.instances.member(r.InstanceSpec).HasData(); err != nil || !there {
 		return data.Dumped{}, err
 	}
-	return a.dumpReadable(ctx, s, t, data.Ended)
+	return a.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
 }
 
 // saveOldCopyAhead does the work of giveUpOldCopy while the service still runs on another node. It fails only for lack of room,
@@ -101,11 +102,12 @@ func (a *Agent) saveOldCopyAhead(ctx context.Context, s *state.State, r state.In
 	if err != nil || !mayHaveOwnWrites(s, t) || !isAtRest(ctx, t) {
 		return nil
 	}
-	d, err := a.cfg.States.DumpUnhurried(ctx, s, t)
+	d, err := a.cfg.oldData().Save(ctx, s, t, olddata.InBackground)
 	if err == nil {
 		err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement)
 	}
 	switch {
+	case err == nil && d.Snapshot.ID == "":
 	case err == nil:
 		a.putReceipt(r, reconcile.StrayReceipt(r.InstanceSpec, d.Snapshot.ID))
 	case disk.IsFull(err) || isStrayLimit(err):
@@ -139,15 +141,12 @@ func (a *Agent) putReceipt(r state.Instance, x reconcile.Receipt) {
 	}
 }
 
-// dumper puts a state into the store.
-type dumper func(context.Context, *state.State, data.Target, data.Users) (data.Dumped, error)
-
 // keepStray saves an old copy that is about to be deleted, unless it is a replica without commits of its own.
-func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, dump dumper) error {
+func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
 	if is, newest := replicaIn(s, t); is && !newest || isEmptyMember(t) {
 		return nil
 	}
-	return g.saveStray(ctx, s, t, dump, beforeDeletion)
+	return g.saveStray(ctx, s, t, worth, beforeDeletion)
 }
 
 // isEmptyMember reports whether a server's directory is known to have no data, as after an unfinished clone or rewind.
@@ -160,21 +159,22 @@ func isEmptyMember(t data.Target) bool {
 	return err == nil && !there
 }
 
-func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, dump dumper, why string) error {
-	d, err := dump(ctx, s, t, data.Ended)
+func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth, why string) error {
+	d, err := g.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
 	if err != nil {
 		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)
 	}
+	d.Snapshot.Worth = worth
 	return g.addStray(ctx, s, t, d, why)
 }
 
-// addStray records the dump of an old copy, unless its data are safe already.
+// addStray records the dump of an old copy, unless its data are safe already or nothing was left of them.
 func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
-	if !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
+	if d.Snapshot.ID == "" || !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
 		return g.settleLossBy(ctx, s, t, d.Snapshot.ID)
 	}
-	d.Snapshot.Why = why
+	d.Snapshot.Why = why + d.Damage
 	d.Snapshot.Stray = true
 	d.Snapshot.Worth = cmp.Or(d.Snapshot.Worth, t.Stage.Receipt().Worth(s, t.Spec, d.Snapshot.ID))
 	if s.Version < state.CopiesVersion {

@@ -4,71 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
-	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
 // A restore keeps the data that it replaces, and must not need them to be sound. Damaged files become a stray
 // snapshot. A damaged database stays on its server, under another name.
 
-// dumpAsFound is dump for a stopped state that may be damaged. Files that cannot be dumped are saved raw, as a stray
-// snapshot. If the data are gone, it returns no snapshot and no error.
-func (i *instances) dumpAsFound(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
-	d, err := i.dump(ctx, s, r, data.Ended)
-	if errors.As(err, new(*activate.LostError)) {
-		return data.Dumped{}, nil
-	}
-	t, noModule := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
-	files, ok := t.Module.(activate.FileState)
-	asFound := func(in activate.Instance) (activate.Payload, error) {
-		return activate.Payload{Dir: in.StateDir, Ownership: true}, nil
-	}
-	switch {
-	case err == nil || noModule != nil:
-		return d, err
-	case ok && isGone(files, t.Instance):
-		return data.Dumped{}, nil
-	case ok:
-		asFound = files.Raw
-	case !types.Runs(r.Spec.Type) || !data.IsUnreadable(err):
-		return d, err
-	}
-	raw, rawErr := i.cfg.States.DumpRaw(ctx, s, t, asFound)
-	if rawErr != nil {
-		return d, errors.Join(err, rawErr)
-	}
-	if len(raw.Left) > 0 {
-		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "its damaged data are saved without %.500s", strings.Join(raw.Left, ", "))
-	}
-	raw.Snapshot.Stray, raw.Damage = true, fmt.Sprintf(", as it was found (%v)", err)
-	return raw, nil
+func (c Config) oldData() olddata.Saver {
+	return olddata.Saver{Store: c.States, Node: c.Name, Emit: c.emit}
 }
 
-// isGone reports whether nothing is left of a state. A repository without its HEAD still has all commits.
-func isGone(files activate.FileState, in activate.Instance) bool {
-	if missing, err := files.Missing(in); err != nil || missing == "" {
-		return false
-	}
-	p, err := files.Raw(in)
+// saveStopped is olddata.Saver.Save for the data of an instance that has stopped.
+func (i *instances) saveStopped(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
+	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
-		return true
+		return data.Dumped{}, err
 	}
-	rest, err := os.ReadDir(p.Dir)
-	return err == nil && len(rest) == 0
-}
-
-// isDamage reports whether a dump may have failed because of the data themselves.
-func isDamage(err error) bool {
-	return errors.As(err, new(data.DumpError)) && !errors.Is(err, context.Canceled) && !disk.IsFull(err) &&
-		!strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) // a server's disk
+	defer i.oneOffs.exclude(r.System, r.Service)()
+	return i.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
 }
 
 // salvager returns the module of r if it keeps damaged states, and r as the module knows it.
@@ -78,21 +37,21 @@ func (i *instances) salvager(s *state.State, r state.Instance) (activate.Salvage
 	return m, t.Instance, ok && err == nil
 }
 
-// dumpReplaced is dumpAsFound for a state that snapshot by is about to replace. A damaged database gives no snapshot,
+// dumpReplaced is saveStopped for a state that snapshot by is about to replace. A damaged database gives no snapshot,
 // only Damage. noReturn says that no snapshot leads back to the present state if by cannot be loaded.
 func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot, requested bool) (d data.Dumped, noReturn bool, err error) {
-	d, err = i.dumpAsFound(ctx, s, r)
+	d, err = i.saveStopped(ctx, s, r)
 	m, in, ok := i.salvager(s, r)
 	if !ok {
 		return d, false, err
 	}
-	if isDamage(err) { // or the server was away: Distrust waits for it
+	if olddata.IsDamage(err) { // or the server was away: Distrust waits for it
 		if down := m.Distrust(ctx, in, false); down != nil {
 			return d, false, errors.Join(err, down)
 		}
-		d, err = i.dumpAsFound(ctx, s, r)
+		d, err = i.saveStopped(ctx, s, r)
 	}
-	if isDamage(err) {
+	if olddata.IsDamage(err) {
 		if down := m.Distrust(ctx, in, true); down != nil {
 			return d, false, errors.Join(err, down)
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
@@ -86,15 +85,10 @@ func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth re
 	r.Node = a.cfg.Node
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
-	dump := func(ctx context.Context, s *state.State, t data.Target, users data.Users) (data.Dumped, error) {
-		d, err := a.dumpReadable(ctx, s, t, users)
-		d.Snapshot.Worth = strayWorths[worth]
-		return d, err
-	}
 	if err == nil && worth == replication.LostCommits {
-		err = a.Garbage.saveStray(ctx, s, t, dump, reconcile.HadMore)
+		err = a.Garbage.saveStray(ctx, s, t, strayWorths[worth], reconcile.HadMore)
 	} else if err == nil {
-		err = a.Garbage.keepStray(ctx, s, t, dump)
+		err = a.Garbage.keepStray(ctx, s, t, strayWorths[worth])
 	}
 	if worth == replication.Unacknowledged && isStrayLimit(err) {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", err)
@@ -169,17 +163,4 @@ func replicaIn(s *state.State, t data.Target) (is, newest bool) {
 	}
 	lineage, err := member.Lineage()
 	return true, err != nil || reconcile.ReplicaMayBeNewest(s, t.Spec.CustodyKey(), lineage)
-}
-
-// dumpReadable saves the files of a stopped server, as far as its disk can read them.
-func (a *Agent) dumpReadable(ctx context.Context, s *state.State, t data.Target, users data.Users) (data.Dumped, error) {
-	d, err := a.cfg.States.Dump(ctx, s, t, users)
-	if !data.IsUnreadable(err) {
-		return d, err
-	}
-	d, err = a.cfg.States.DumpRaw(ctx, s, t, func(in activate.Instance) (activate.Payload, error) { return t.Module.Dump(ctx, in, "", true) })
-	if err == nil && len(d.Left) > 0 {
-		a.cfg.emit(api.EventLeftOut, t.Spec, "the damaged replica on %s is saved without %.500s", a.cfg.Name, strings.Join(d.Left, ", "))
-	}
-	return d, err
 }

@@ -122,6 +122,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
 	snap.Remote = a.cfg.Replica.State().Snapshots.At(snap.Key()).Remote // it may have been evicted since
+	snap.Optional = false
 	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before, after.Generation, errors.Join(err, stage.EndRestore())

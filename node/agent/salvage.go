@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
 // retrySalvage is the longest pause after an old copy could not be saved.
@@ -86,11 +86,8 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it is not stopped
 		return err
 	}
-	d, err := a.cfg.States.DumpUnhurried(ctx, s, t)
-	if data.IsUnreadable(err) {
-		d, err = a.dumpReadable(ctx, s, t, data.Ended)
-	}
-	if errors.As(err, new(*activate.LostError)) {
+	d, err := a.cfg.oldData().Save(ctx, s, t, olddata.InBackground)
+	if err == nil && d.Snapshot.ID == "" {
 		return g.settleLoss(ctx, s, component, "")
 	}
 	if err != nil {

@@ -11,16 +11,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
 )
 
 const (
 	// The pauses after a scheduled snapshot that failed or gave way, unless the schedule's interval is shorter.
-	retryFailed = 5 * time.Minute
-	retryBusy   = 30 * time.Second
+	retryFailed  = 5 * time.Minute
+	retryBusy    = 30 * time.Second
+	retryRefused = 15 * time.Minute // each try looks at all files
 
 	// Scheduled snapshots run one after the other, but none waits longer than headStart for the one before it.
 	headStart    = 2 * time.Second
@@ -96,7 +99,7 @@ func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, d
 	isSecondCopy := plan.WhyScheduled(s, r, time.Now()) == plan.WhySecondCopy
 	if isSecondCopy {
 		if err := a.roomForSecondCopy(ctx, s, r); err != nil {
-			return &missedSnapshot{due: due, retry: time.Now().Add(retryFailed), why: briefly(err)}
+			return &missedSnapshot{due: due, retry: time.Now().Add(retryFailed), why: withRemedy(s, r, err, budget.NoRoom)}
 		}
 	}
 	taken, err := a.cutOne(ctx, s, q)
@@ -113,7 +116,16 @@ func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, d
 	if isSecondCopy {
 		pause = max(pause, plan.RestAfter(taken.Pause))
 	}
-	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: briefly(err)}
+	why := briefly(err)
+	if refusal, ok := errors.AsType[forecast.Refusal](err); ok {
+		why = withRemedy(s, r, refusal, refusal.Obstacle)
+		pause = max(pause, min(q.Every, retryRefused))
+	}
+	return &missedSnapshot{due: due, retry: time.Now().Add(pause), why: why}
+}
+
+func withRemedy(s *state.State, r state.Instance, err error, obstacle budget.Obstacle) string {
+	return briefly(err) + ". " + plan.RemedyForObstacle(s, r.InstanceSpec, obstacle)
 }
 
 func (sc *schedule) note(key string, missed *missedSnapshot) {

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -31,9 +32,12 @@ func (a *Agent) roomForSecondCopy(ctx context.Context, s *state.State, r state.I
 		size += used
 		growth += max(used-held.Size, 0)
 	}
-	if space.Disk().Spares(size, growth) {
-		return nil
+	if !space.Disk().Spares(size, growth) && a.cfg.EvictPackages != nil {
+		a.cfg.EvictPackages(ctx, budget.Comfort(space.Size)+growth)
+		space, err = disk.SpaceAt(a.cfg.Dir)
 	}
-	return fmt.Errorf("a second copy of %s would crowd the disk of %s, which has %s free; make room, or write copies: 1 to do without: %w",
-		units.Bytes(size), a.cfg.Name, units.Bytes(space.Free), syscall.ENOSPC)
+	if err != nil || space.Disk().Spares(size, growth) {
+		return err
+	}
+	return fmt.Errorf("a second copy of %s would crowd the disk of %s, which has %s free: %w", units.Bytes(size), a.cfg.Name, units.Bytes(space.Free), syscall.ENOSPC)
 }

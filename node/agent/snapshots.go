@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -142,11 +143,11 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 }
 
 // stillFor bounds how long programs are paused, because their clients wait.
-const stillFor = 20 * time.Second
+const stillFor = budget.LongestPause
 
 // whileFrozen runs f while the local programs that write some stores are paused. writers are the sorted keys of their instances.
-// At thaws they go on, even if f has not returned.
-func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writers []string, f func(thaws time.Time)) (pause time.Duration, err error) {
+// They go on stillFor after frozenAt, even if f has not returned.
+func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writers []string, f func(frozenAt time.Time)) (pause time.Duration, err error) {
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
 	}
@@ -171,6 +172,6 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 			return time.Since(began), fmt.Errorf("pause the programs that use it: %w", err)
 		}
 	}
-	f(began.Add(stillFor))
+	f(began)
 	return time.Since(began), nil
 }

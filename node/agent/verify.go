@@ -18,13 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
 // A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
-// one at a time, with all its files in one directory.
-
-const comparedAsStream = "there was no room for a second copy, so the files were only read, and compared with their hashes"
+// one at a time, with all its files in one directory. Plain files need none: reading them from the store shows as much.
 
 // verifyDue verifies snapshots as they become due.
 func (a *Agent) verifyDue(ctx context.Context) {
@@ -109,21 +106,18 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 		a.Catalogue.recordVerification(ctx, snap, v)
 	}
 	var omitted omissions
-	err := a.instances.testRestore(ctx, s, r, snap, omitted.add)
-	asStream := disk.IsFull(err) && types.HasPlainFiles(snap.Type)
-	if asStream {
-		if err = activate.Untried(a.instances.removeScratch()); err == nil {
-			err = a.cfg.States.CompareAsStream(ctx, s, snap)
-		}
+	var err error
+	if unverifiable(r, snap) == nil && types.HasPlainFiles(snap.Type) {
+		err = a.cfg.States.CompareAsStream(ctx, s, snap)
+	} else {
+		err = a.instances.testRestore(ctx, s, r, snap, omitted.add)
 	}
 	var unread string
-	if err == nil && !asStream {
+	if err == nil {
 		unread, err = a.instances.verifyDatabases(ctx, s, r.InstanceSpec, snap)
 	}
 	v.At, v.Took = time.Now().UTC(), time.Since(began)
 	switch {
-	case err == nil && asStream:
-		v.Verdict, v.Reason = state.VerdictVerified, comparedAsStream
 	case err == nil && unread != "":
 		v.Verdict, v.Reason = state.VerdictVerified, state.BriefReason("only as files: "+unread)
 		a.cfg.emit("state-failed", r.InstanceSpec, "snapshot %d was verified %s", snap.Generation, v.Reason)

@@ -54,6 +54,8 @@ type Config struct {
 	// Evict and Emit, nothing gives way on a disk that fills.
 	Evict func(context.Context, state.Snapshot) (remote string, err error)
 	Emit  func(api.Event)
+	// AnnounceRoom has this node tell the others now how much of its disk is free. Optional.
+	AnnounceRoom func()
 	// Stages is the directory of dumps and scratch instances. History does not give way to what will soon be gone.
 	Stages string
 }

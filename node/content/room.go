@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/facts"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -33,7 +34,8 @@ const (
 )
 
 type roomRequest struct {
-	bytes int64
+	bytes int64 // for the disk's budget
+	free  int64 // for a second copy
 	done  chan struct{}
 }
 
@@ -42,9 +44,21 @@ func (c *Store) MakeRoom(ctx context.Context, bytes int64) {
 	if c.cfg.Evict == nil || !disk.IsFull(disk.WithinBudget(c.cfg.Dir, bytes)) {
 		return
 	}
+	c.request(ctx, roomRequest{bytes: bytes})
+}
+
+// EvictPackages has old packages give way until so many bytes of the disk are free, for a second copy. It deletes none if
+// all of them would not be enough.
+func (c *Store) EvictPackages(ctx context.Context, free int64) {
+	if c.cfg.Evict != nil {
+		c.request(ctx, roomRequest{free: free})
+	}
+}
+
+func (c *Store) request(ctx context.Context, q roomRequest) {
 	ctx, cancel := context.WithTimeout(ctx, roomPatience)
 	defer cancel()
-	q := roomRequest{bytes, make(chan struct{})}
+	q.done = make(chan struct{})
 	select {
 	case c.wanted <- q:
 	case <-ctx.Done():
@@ -87,7 +101,11 @@ type evictor struct {
 	remoteAgain time.Time
 	failed      map[string]time.Time // when the eviction of a snapshot last did, by its ID
 
-	wanted, staged int64 // bytes, in this round
+	// Bytes, in this round: those that must fit into the budget, that second copies need free, and that stages will soon free.
+	wanted, forCopies, staged int64
+	// forOthers is the part of forCopies that other nodes' data need, as of the State with the index forOthersAt.
+	forOthers   int64
+	forOthersAt uint64
 }
 
 // keepRoom makes room on request, and whenever less than budget.Comfort is free.
@@ -99,11 +117,11 @@ func (c *Store) keepRoom(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case q := <-c.wanted:
-			e.round(ctx, q.bytes)
+			e.round(ctx, q)
 			close(q.done)
 		case <-look.C:
 			if rested := time.Since(e.ended); rested > idleRest || rested > e.rest && c.cfg.Replica.State().Index != e.index {
-				e.round(ctx, 0)
+				e.round(ctx, roomRequest{})
 			}
 		}
 	}
@@ -111,16 +129,43 @@ func (c *Store) keepRoom(ctx context.Context) {
 
 func (e *evictor) lacksRoom() bool {
 	space, err := disk.SpaceAt(e.cfg.Dir)
-	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < budget.Comfort(space.Size))
+	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < max(budget.Comfort(space.Size), e.forCopies))
 }
 
-func (e *evictor) round(ctx context.Context, wanted int64) {
-	if e.wanted, e.staged = wanted, 0; !e.lacksRoom() || e.cfg.Replica.Leader() == "" {
+// withinReach returns free if old packages could make up for the disk's lack of it, and else 0.
+func (e *evictor) withinReach(s *state.State, free int64) int64 {
+	space, err := disk.SpaceAt(e.cfg.Dir)
+	if err != nil || free <= space.Free {
+		return free
+	}
+	for _, old := range plan.OldPackages(s) {
+		if id, err := snapshotstore.ParseID(old.Tree); err == nil {
+			space.Free += e.sizeOf(id)
+		}
+	}
+	if free > space.Free {
+		return 0
+	}
+	return free
+}
+
+func (e *evictor) round(ctx context.Context, q roomRequest) {
+	s := e.cfg.Replica.State()
+	if s.Index != e.forOthersAt {
+		e.forOthers = e.withinReach(s, facts.FreeToAnnounce(plan.FreeForSecondCopies(s, e.cfg.Node)))
+		e.forOthersAt = s.Index
+	}
+	if e.forOthers > 0 && e.cfg.AnnounceRoom != nil {
+		defer e.cfg.AnnounceRoom() // else the copy waits for the next announcement, up to a minute
+	}
+	e.forCopies = max(e.forOthers, e.withinReach(s, q.free))
+	if e.wanted, e.staged = q.bytes, 0; !e.lacksRoom() || e.cfg.Replica.Leader() == "" {
 		return
 	}
 	began := time.Now()
-	e.index, e.staged = e.cfg.Replica.State().Index, disk.Used(ctx, e.cfg.Stages)
-	for _, step := range []func(context.Context, *state.State) error{e.dropUnused, e.evictSnapshots, e.evictPackages} {
+	e.index = s.Index
+	e.staged = disk.Used(ctx, e.cfg.Stages)
+	for _, step := range []func(context.Context, *state.State) error{e.dropUnused, e.evictPackages, e.evictSnapshots} {
 		if !e.lacksRoom() {
 			break
 		}
@@ -153,6 +198,7 @@ func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
 }
 
 func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
+	e.forCopies = 0 // a second copy is not worth another snapshot's upload
 	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > plan.BackupEvery })
 	snaps := plan.EvictableSnapshots(s, e.cfg.Node)
 	// A damaged snapshot must not keep all others here.

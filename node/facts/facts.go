@@ -114,5 +114,15 @@ func steadyFree(free uint64, announced string) string {
 	return strconv.FormatUint(roundSize(free, 2), 10)
 }
 
+// FreeToAnnounce returns how many bytes must be free for a node to announce at least so many.
+func FreeToAnnounce(announced int64) int64 {
+	if announced <= 0 {
+		return 0
+	}
+	below := roundSize(uint64(announced-1), 2)
+	step := below + 1<<max(bits.Len64(below)-2, 0)
+	return int64(step + step/16) // see steadyFree
+}
+
 // limits is looked up once: that reads all mounts several times, which was a twentieth of what an idle agent did.
 var limits = sync.OnceValue(confine.Held)

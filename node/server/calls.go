@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/serving"
@@ -46,6 +47,7 @@ var (
 
 // What tells of a node's files, clients or memory.
 var (
+	callForecast         = rpc.Call[map[string]budget.Allowance, map[string]budget.Forecast]{Pattern: "POST /forecast", From: rpc.Managers, Idempotent: true}
 	callPaths            = rpc.Call[[]string, map[string]plan.PathFacts]{Pattern: "POST /paths", From: rpc.Managers, Idempotent: true}
 	callComponents       = rpc.Call[string, map[string]bool]{Pattern: "POST /components", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}

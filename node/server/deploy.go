@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -281,9 +282,10 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 type deploys struct {
 	proposed sync.Map // the keys are *api.PlanRequest: those of postDeploy under way
 
-	hasFiles   func(state.InstanceSpec) bool // see Agent.HasFiles
-	takenPorts func(context.Context, *state.State, plan.Plan) (warnings []string)
-	probeNodes func(context.Context, *state.State)
+	snapshotCosts func(context.Context, map[string]budget.Allowance) (map[string]budget.Forecast, error) // see Agent.HandleForecast
+	hasFiles      func(state.InstanceSpec) bool                                                          // see Agent.HasFiles
+	takenPorts    func(context.Context, *state.State, plan.Plan) (warnings []string)
+	probeNodes    func(context.Context, *state.State)
 
 	dir     string // the data directory
 	id      *mesh.Identity

@@ -69,6 +69,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
 		rpc.Serve(rpc.Promise, n.handlePromise),
 		rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),
+		rpc.Serve(callForecast, n.cfg.Agent.HandleForecast),
 		rpc.Serve(callWithFiles, n.deploys.withFiles),
 		rpc.Serve(callRoundTrip, n.deploys.roundTrip),
 		rpc.Serve(build.CallLacks, build.Lacks),

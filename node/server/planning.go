@@ -66,6 +66,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
 	cost, disagreements := n.plannedCost(ctx, s, &u, plan.VotersIn(s, Voters(n.fsm)))
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
+	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(r.Context(), s, &u)...)
 	out := apiPlan(s, u)
 	out.FailureCost = cost
 	if out.SQL = sql; req.Kind == state.KindRollback {

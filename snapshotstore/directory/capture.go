@@ -1,11 +1,8 @@
 package directory
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"math"
-	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -23,7 +20,7 @@ type Captured struct {
 func Capture(ctx context.Context, dir string, objects *tree.Writer, opts ScanOptions) (*Captured, error) {
 	opts.Next = nil
 	s := newScan(ctx, objects, opts)
-	s.clones = &clones{dir: filepath.Dir(dir), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // not inside, where a program may watch for new files
+	s.clones = newClones(dir, opts)
 	top, err := s.top(dir)
 	if err != nil {
 		s.clones.close()

@@ -1,7 +1,10 @@
 package directory
 
 import (
+	"cmp"
+	"math"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -21,8 +24,18 @@ type clones struct {
 
 	mu          sync.Mutex
 	files       []*os.File
+	count       int
 	bytes       uint64
 	unsupported bool
+}
+
+func newClones(of string, opts ScanOptions) *clones {
+	return &clones{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // not inside, where a program may watch for new files
+}
+
+// hasRoomFor reports whether one more file may be cloned. onDisk is any open file of its file system.
+func (c *clones) hasRoomFor(onDisk *os.File, st *fileStat) bool {
+	return !c.unsupported && c.count < maxClones && canRewrite(onDisk, min(c.bytes+st.allocated, c.enough))
 }
 
 // of returns a clone of a file, or nil if the file has to be read. A nil clones makes none.
@@ -32,7 +45,7 @@ func (c *clones) of(f *os.File, st *fileStat) *os.File {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.unsupported || len(c.files) == maxClones || !canRewrite(f, min(c.bytes+st.allocated, c.enough)) {
+	if !c.hasRoomFor(f, st) {
 		return nil
 	}
 	clone, err := os.OpenFile(c.dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL, 0o600)
@@ -46,6 +59,7 @@ func (c *clones) of(f *os.File, st *fileStat) *os.File {
 		return nil
 	}
 	c.files = append(c.files, clone)
+	c.count++
 	c.bytes += st.allocated
 	return clone
 }

@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	atOnce     = 256 // entries of one directory that are processed concurrently
-	readTries  = 3   // of a file that changes while it is read
-	maxLeft    = 20  // skipped entries that are listed by name
-	racyWindow = 2   // seconds: the coarsest times that file systems keep
+	atOnce     = 256      // entries of one directory that are processed concurrently
+	readTries  = 3        // of a file that changes while it is read
+	maxReread  = 16 << 20 // bytes: a larger file that has changed during one read will change during the next
+	maxLeft    = 20       // skipped entries that are listed by name
+	racyWindow = 2        // seconds: the coarsest times that file systems keep
 )
 
 // Reasons to end the scan of a package, for errors.Is.
@@ -94,7 +95,7 @@ type Scanned struct {
 // A package keeps only names, content, symlinks and the permission to execute. An entry that a package cannot hold, or
 // that changes while it is read, ends the scan with a *tree.EntryError.
 //
-// A snapshot keeps everything but sockets and devices. A file that keeps changing is read at most three times. The last
+// A snapshot keeps everything but sockets, devices and what lies too deep. A file that keeps changing is read at most three times, a large one once. The last
 // read is then used, and Scanned.Changed counts the file.
 //
 // Memory use grows with the entries of the largest directory and, in a snapshot, with the number of hard-linked files.
@@ -153,7 +154,8 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
-	clones    *clones // nil unless it is a Capture
+	clones    *clones     // nil unless it is a Capture
+	preview   *previewing // nil unless it is PreviewOf
 
 	read, changed atomic.Uint64
 }
@@ -213,7 +215,7 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 		return tree.At(rel, err)
 	}
 	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known, records: s.opts.Next.Dir()}
-	if s.clones != nil {
+	if s.clones != nil || s.preview != nil {
 		d.listing = new(listing)
 	} else {
 		d.entries = s.objects.Dir()
@@ -292,6 +294,8 @@ func (d *scanDir) window(names []string) error {
 		}
 		switch {
 		case x.Kind != tree.File || x.gone || x.known != nil:
+		case d.preview != nil:
+			d.noteLink(x)
 		case x.stat.links > 1 && !d.isPackage: // its other hard links need the result, so read it now
 			d.objects.Workers.Do(func() { x.err = d.file(x) })
 			d.noteLink(x)
@@ -319,7 +323,7 @@ func (d *scanDir) window(names []string) error {
 func (d *scanDir) look(x *item) error {
 	rel := tree.Join(d.rel, x.Name)
 	err := tree.CheckName(x.Name)
-	if err == nil && len(rel) > d.opts.Limits.Path {
+	if err == nil && d.isPackage && len(rel) > d.opts.Limits.Path {
 		err = tree.ErrPathTooLong
 	}
 	if err != nil {
@@ -328,6 +332,10 @@ func (d *scanDir) look(x *item) error {
 	if x.stat, err = statAt(d.f, x.Name); err == nil {
 		x.Kind = x.stat.kind
 		if x.gone = d.opts.Skip != nil && d.opts.Skip(rel, x.Kind == tree.Dir); x.gone {
+			return nil
+		}
+		if x.gone = d.isOutOfReach(rel, x); x.gone {
+			d.leave(fmt.Sprintf("%.100s... (too deep in its directories)", rel))
 			return nil
 		}
 		err = d.lookKind(rel, x)
@@ -339,6 +347,12 @@ func (d *scanDir) look(x *item) error {
 		return d.change()
 	}
 	return err
+}
+
+// isOutOfReach reports whether a snapshot must leave an entry out. A program that has nested directories without end
+// must not cost all other files their snapshot.
+func (d *scanDir) isOutOfReach(rel string, x *item) bool {
+	return !d.isPackage && (len(rel) > d.opts.Limits.Path || x.Kind == tree.Dir && d.depth >= d.opts.Limits.Depth)
 }
 
 // isGone reports whether an error means that an entry was just removed or replaced.
@@ -363,6 +377,9 @@ func (d *scanDir) lookKind(rel string, x *item) (err error) {
 	case x.Kind != tree.Fifo:
 		x.gone = true
 		d.leave(rel + x.stat.leftAs)
+		if d.preview != nil {
+			break
+		}
 		d.opts.Log.Warn("left out of the snapshot: neither file, directory, symlink nor fifo", "path", rel)
 	}
 	x.Mode, x.Meta = x.stat.mode, x.stat.meta()
@@ -445,6 +462,9 @@ func (d *scanDir) add(x *item) error {
 		return nil
 	}
 	rel := tree.Join(d.rel, x.Name)
+	if d.preview != nil {
+		return d.preview.add(d.f, rel, x)
+	}
 	if d.opts.Visit != nil {
 		if err := d.opts.Visit(Visited{In: d.f, Path: rel, Kind: x.stat.kind, Size: x.stat.size, Unchanged: x.known != nil}); err != nil {
 			return tree.At(rel, err)
@@ -487,7 +507,7 @@ func (d *scanDir) file(x *item) error {
 		if err != nil || same || x.gone {
 			return err
 		}
-		if try == readTries || d.isPackage {
+		if try == readTries || d.isPackage || x.stat.size > maxReread {
 			return d.change()
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 const (
@@ -26,12 +27,20 @@ func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap 
 	return t.Stage.Try(ctx, 0, func(ctx context.Context) error { return d.testRestore(ctx, s, t, snap) })
 }
 
-// CompareAsStream stands in for a TestRestore of plain files that finds no room: it reads each of them, and compares its hashes.
+// CompareAsStream is TestRestore for plain files. It reads each of them and the facts, compares their hashes, and writes nothing.
 func (d *Store) CompareAsStream(ctx context.Context, s *state.State, snap state.Snapshot) error {
-	if err := d.Reach(ctx, s, snap); err != nil {
-		return activate.Untried(err)
+	if snap.Encrypted {
+		if _, err := d.Key(ctx, snap.CustodyKey()); err != nil {
+			return activate.Untried(err)
+		}
 	}
-	err := d.compareAsStream(ctx, snap)
+	err := d.Reach(ctx, s, snap)
+	if err == nil {
+		err = d.compareAsStream(ctx, snap)
+	}
+	if facts, none := snapshotstore.ParseID(snap.Facts); err == nil && none == nil {
+		err = d.cfg.Objects.ReadThrough(ctx, facts, nil)
+	}
 	if Hindered(err) || ctx.Err() != nil || d.heldElsewhere(snap) {
 		return activate.Untried(err)
 	}
