@@ -6,12 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 func (s *site) wantSnapshots(want string) {
@@ -98,6 +100,28 @@ func TestClosedChainIsSentLate(t *testing.T) {
 		s.change(func(c *modeltest.Cluster) { c.S.Snapshots = c.S.Snapshots.Set(closed.Key(), closed) })
 		s.do(state.TaskBackup, "")
 		s.wantSnapshots("a3 a2 b1")
+	})
+}
+
+func TestBackupFollowsAChainThatGrowsMeanwhile(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		readable := s.State().ServiceSnapshots("default", "a")[0].ID
+		step := state.Snapshot{ID: strings.Repeat("ab", 32), At: time.Now(), Archive: state.Archive{Chain: "open", Routine: true}}
+		var superseded state.Snapshot
+		grow := sync.OnceFunc(func() {
+			s.change(func(c *modeltest.Cluster) {
+				c.S.Snapshots = c.S.Snapshots.Delete(superseded.Key())
+				step.ID = readable
+				c.AddSnapshot("a", step)
+			})
+		})
+		s.cfg.Sources = func([]string) []snapshotstore.Source { // the backup has chosen its snapshots by now
+			grow()
+			return nil
+		}
+		s.change(func(c *modeltest.Cluster) { superseded = c.AddSnapshot("a", step) })
+		s.do(state.TaskBackup, "")
+		s.wantSnapshots("a3 b1")
 	})
 }
 

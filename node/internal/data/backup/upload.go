@@ -21,6 +21,8 @@ const (
 	shownGaps = 3
 	// sourceTries is how many snapshots of one state are asked for in vain, before only the remote is looked at.
 	sourceTries = 2
+	// catchUps is how often a backup goes on with a state's newer snapshots. Each finds less to upload than the one before.
+	catchUps = 10
 )
 
 // upload is one backup in the making.
@@ -134,7 +136,8 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 		uploaded = 0 // the last backup may have gone on without the end of an older chain
 	}
 	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
-	for failures := 0; ; {
+	known := u.from
+	for failures, caughtUp := 0, 0; ; {
 		chosen := plan.BackupSnapshots(candidates)
 		chosen = append(chosen, plan.ClosedChains(candidates, chosen, uploaded)...)
 		for _, snap := range candidates {
@@ -152,12 +155,31 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 		if added[snap.Generation] = err == nil; err == nil {
 			continue
 		}
+		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
+		// An upload may take hours, while a chain replaces its snapshot each minute. The nodes then delete what only the old one had.
+		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < catchUps && u.fatal == nil {
+			candidates = withNewer(candidates, now.ComponentSnapshots(component))
+			wanted = plan.CopyOf(plan.BackupSnapshots(candidates))
+			known = now
+			caughtUp++
+			continue
+		}
 		failures++
-		if !told && u.from.Snapshots.Has(snap.Key()) && (snap.Generation == wanted.Generation || snap.Generation == wanted.Verified || snap.Archive.Chain != "") {
+		isListed := known.Snapshots.Has(snap.Key())
+		if !told && isListed && (snap.Generation == wanted.Generation || snap.Generation == wanted.Verified || snap.Archive.Chain != "") {
 			u.gaps, told = append(u.gaps, fmt.Sprintf("snapshot %d of %s/%s: %v", snap.Generation, snap.System, snap.Service, err)), true
 		}
-		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
 	}
+}
+
+// withNewer adds the snapshots that are newer than all candidates. Both lists are sorted by generation.
+func withNewer(candidates, present []state.Snapshot) []state.Snapshot {
+	for _, snap := range present {
+		if len(candidates) == 0 || snap.Generation > candidates[len(candidates)-1].Generation {
+			candidates = append(candidates, snap)
+		}
+	}
+	return candidates
 }
 
 func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
