@@ -171,6 +171,35 @@ func TestChainOutlivesPrimary_Long(t *testing.T) {
 	addItem(t, n, 1002)
 }
 
+// TestGapClosesWithThePrimarysReturn_Long has the only copy of a chain go down with the primary, as in the moments before its second.
+func TestGapClosesWithThePrimarysReturn_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	c := real(t, 3)
+	n := c.Node(0)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate {\ncopies = 1\ntake_over = \"2s\"\n}")+carriedClient)))
+	statusHas := func(text string, want bool) {
+		t.Helper()
+		Await(t, "status", 3*smokeTimeout, func() error {
+			if r := cli(t, n, "status", "--json"); r.Stdout == "" || strings.Contains(r.Stdout, text) != want {
+				return fmt.Errorf("want %q: %v: %+v", text, want, r)
+			}
+			return nil
+		})
+	}
+	statusHas(`"sync"`, true)
+	deployed(t, cli(t, n, "snapshot", "postgres"))
+	addItem(t, n, 1000)
+	inTheGap := timeBefore(t, n, "DELETE FROM item")
+	primary := c.NodeNamed(where(t, c, "postgres").Node)
+	primary.PowerOff()
+	n = c.Up()[0]
+	statusHas("until "+primary.Name+" is back", true)
+	primary.PowerOn()
+	statusHas("archive_gap", false)
+	whenIdle(t, n, "restore", "postgres", "--at", inTheGap, "--yes")
+	addItem(t, n, 1001)
+}
+
 // TestChainsExpire_Long restores from a remote a time whose chain the cluster has dropped, after a take-over from a copy.
 func TestChainsExpire_Long(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,13 @@ import (
 // TargetFile is an optional file of a chain. It has the time to which Load recovers, as time.RFC3339Nano.
 const TargetFile = "isonomia_target"
 
+// These parts of a chain grow with it: the directory of its WAL, and two files that say where the WAL ends.
+const (
+	WALDir   = "pg_wal"
+	EndFile  = "isonomia_end"
+	TailFile = "isonomia_tail"
+)
+
 // ErrGap says that a chain cannot be continued, because WAL is missing.
 var ErrGap = errors.New("WAL is missing")
 

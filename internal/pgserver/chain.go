@@ -19,7 +19,7 @@ import (
 )
 
 // A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. endFile names the last whole one.
-const endFile = "isonomia_end"
+const endFile = engine.EndFile
 
 var _ activate.Archiver = (*Module)(nil)
 

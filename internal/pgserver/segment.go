@@ -10,7 +10,7 @@ import (
 const (
 	segmentSize    = 16 << 20
 	segmentsPerLog = 1 << 32 / segmentSize
-	walDir         = "pg_wal"
+	walDir         = engine.WALDir
 )
 
 // segment is one file of WAL.

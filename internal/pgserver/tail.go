@@ -16,7 +16,7 @@ import (
 // The tail of a chain is the beginning of the segment after the one that endFile names. A later cut replaces it.
 // tailFile repeats that name, which an earlier release may have changed since, and has a position that a recovery must pass.
 const (
-	tailFile = "isonomia_tail"
+	tailFile = engine.TailFile
 	tailNote = "%s %d"
 )
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -19,9 +20,14 @@ func (e *examination) archiveProblem(r state.Instance) Problem {
 		return Problem{Code: ArchiveStuck, Message: withReason("the archive of "+r.Service+" is stuck", why), Hint: "isonomia snapshot " + r.Service}
 	}
 	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
-	if a := snap.Archive; ok && e.seen.Now.Sub(a.From) < gapShown {
-		return Problem{Code: ArchiveGap, Since: a.From, Hint: "isonomia snapshots " + r.Service,
-			Message: fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))}
+	a := snap.Archive
+	earlier, isBridged := plan.BridgedChain(e.s.ComponentSnapshots(r.CustodyKey()), a)
+	if !ok || e.seen.Now.Sub(a.From) >= gapShown || isBridged && state.HeldByOther(e.s, earlier, "") {
+		return Problem{}
 	}
-	return Problem{}
+	message := fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))
+	if isBridged {
+		message += " until " + e.s.NodeName(earlier.Node) + " is back"
+	}
+	return Problem{Code: ArchiveGap, Since: a.From, Hint: "isonomia snapshots " + r.Service, Message: message}
 }

@@ -119,6 +119,26 @@ func ChainAt(snaps []state.Snapshot, at time.Time) (state.Snapshot, bool) {
 	}), true
 }
 
+// BridgedChain returns the snapshot that the WAL of a later chain continues across its gap, if it is among snaps.
+func BridgedChain(snaps []state.Snapshot, later state.Archive) (state.Snapshot, bool) {
+	for _, x := range slices.Backward(snaps) {
+		if later.Bridges != "" && x.Archive.Chain == later.Bridges && x.Archive.Until.Equal(later.GapSince) {
+			return x, true
+		}
+	}
+	return state.Snapshot{}, false
+}
+
+// BridgeAt is ChainAt for a time in a gap. The WAL of later recovers earlier to that time.
+func BridgeAt(snaps []state.Snapshot, at time.Time) (earlier, later state.Snapshot, ok bool) {
+	for _, x := range snaps { // the oldest has the least WAL beyond the gap
+		if before, has := BridgedChain(snaps, x.Archive); has && at.After(x.Archive.GapSince) && at.Before(x.Archive.From) {
+			return before, x, true
+		}
+	}
+	return earlier, later, false
+}
+
 // EarliestDrillTarget returns from when on a chain has the schema that the verify command of a server or database expects. Jobs
 // and programs may migrate it as they start, so that is after the last start in the system. ok is false if the chain ends
 // before the database began.
@@ -141,6 +161,11 @@ func EarliestDrillTarget(s *state.State, subject state.InstanceSpec, chain state
 // DescribeCoverage names the last ranges of time that chains cover; "" if there are none.
 func DescribeCoverage(snaps []state.Snapshot) string {
 	chains := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !x.IsChain() })
+	for i, x := range chains {
+		if _, isBridged := BridgedChain(snaps, x.Archive); isBridged {
+			chains[i].Archive.From = x.Archive.GapSince
+		}
+	}
 	slices.SortFunc(chains, func(a, b state.Snapshot) int { return a.Archive.From.Compare(b.Archive.From) })
 	var ranges []string
 	for len(chains) > 0 {

@@ -18,6 +18,9 @@ type Archive struct {
 	LastWAL  string `cbor:"6,keyasint,omitempty"`
 	// GapSince is where the chain before it ends, if that could not be continued until From.
 	GapSince time.Time `cbor:"7,keyasint,omitzero"`
+	// Bridges names that chain, if only its holders were down. This one then has the WAL since GapSince too, so the two
+	// together cover the gap. Since Version 21.
+	Bridges string `cbor:"72,keyasint,omitempty" json:",omitempty"`
 	// Routine says that nobody asked for this very snapshot, so the next one of the chain supersedes it.
 	Routine bool `cbor:"8,keyasint,omitempty"`
 	// Target is set, and nothing else, in a stray snapshot that was derived from a chain to recover it to that time.
@@ -33,6 +36,9 @@ func (a Archive) Covers(t time.Time) bool {
 func keptArchive(s *State, a Archive) Archive {
 	if s.Version < ReplicationVersion || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {
 		return Archive{}
+	}
+	if s.Version < OptionalSnapshotVersion || len(a.Bridges) > maxArchiveNames {
+		a.Bridges = ""
 	}
 	return a
 }

@@ -99,7 +99,7 @@ const ApplicationVersion = 18
 const ComparisonVersion = 20
 
 // OptionalSnapshotVersion is the first version of State in which an update may go ahead without its automatic snapshot, and
-// in which such a snapshot gives way on a full disk.
+// in which such a snapshot gives way on a full disk. It also has Archive.Bridges.
 const OptionalSnapshotVersion = 21
 
 // MaxCutStores bounds the stores that are cut together.

@@ -11,7 +11,7 @@ import (
 
 func newRecoverer(cfg Config) *recovery.Recoverer {
 	return recovery.New(recovery.Config{Node: cfg.Identity.ID, Scratch: filepath.Join(cfg.Dir, "stage", ".recover"), Replica: cfg.Replica, Store: cfg.Store,
-		Vault: cfg.Vault, Parse: ParseModel, Emit: cfg.Emit, ManagersKeys: cfg.Upkeep.ManagersKeys, FetchSnapshot: cfg.States.Fetch})
+		Vault: cfg.Vault, Parse: ParseModel, Emit: cfg.Emit, ManagersKeys: cfg.Upkeep.ManagersKeys, FetchSnapshot: cfg.States.Fetch, Bridge: cfg.States.Bridge})
 }
 
 // postRecoverSite streams the progress of a recovery, and its result at the end.

@@ -59,16 +59,29 @@ func (d *Store) reachChain(ctx context.Context, s *state.State, head state.Snaps
 
 // BaseBackup begins a chain of the running server of a target, after a cut. It returns the cut from which the chain counts.
 func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut) (snap state.Snapshot, end engine.Cut, err error) {
+	return d.BaseBackupAcrossGap(ctx, s, t, server, after, state.Archive{})
+}
+
+// BaseBackupAcrossGap is BaseBackup after a chain that is out of reach, unless that is zero. The new chain gets the WAL that
+// would have continued it, if the server has all of that: see state.Archive.Bridges.
+func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut, unreached state.Archive) (snap state.Snapshot, end engine.Cut, err error) {
 	d.UseKey(s)
+	var bridges string
 	out, err := d.putStream(ctx, stream{after: newestOr(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
 		var info snapshotstore.StateInfo
 		if info, end, err = copyServer(ctx, draft, server, after); err != nil {
 			return Dumped{}, err
 		}
+		if wal, missing := server.WAL(unreached.FirstWAL, unreached.LastWAL, end); unreached.Chain != "" && missing == nil {
+			if info, err = draft.AddTar(ctx, wal); err != nil {
+				return Dumped{}, err
+			}
+			bridges = unreached.Chain
+		}
 		defer d.stages.Lock(string(t.Stage))()
 		return d.describe(ctx, s, t, activate.Payload{Facts: server.Facts(), Server: server.Version(), Schema: after.Lineage}, info, key, "")
 	}})
-	out.Snapshot.Archive = state.Archive{Chain: rand.Text(), Lineage: end.Lineage, From: end.At, Until: end.At, FirstWAL: end.Segment, LastWAL: end.Segment}
+	out.Snapshot.Archive = state.Archive{Chain: rand.Text(), Lineage: end.Lineage, From: end.At, Until: end.At, FirstWAL: end.Segment, LastWAL: end.Segment, Bridges: bridges}
 	return out.Snapshot, end, err
 }
 
@@ -104,6 +117,23 @@ func (d *Store) WithTarget(ctx context.Context, chain state.Snapshot, at time.Ti
 	})
 	snap.Stray, snap.Archive, snap.Why = true, state.Archive{Target: at.UTC()}, "as it was at "+at.UTC().Format(time.RFC3339Nano)
 	return snap, err
+}
+
+// Bridge returns a stored chain with the WAL of the later chain that bridges its gap. It is in no catalogue.
+func (d *Store) Bridge(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error) {
+	if err := errors.Join(d.Fetch(ctx, s, earlier), d.Reach(ctx, s, later)); err != nil {
+		return earlier, err
+	}
+	joined := earlier
+	joined.Remote = "" // it is here now
+	for _, part := range []string{engine.WALDir, engine.EndFile, engine.TailFile} {
+		var err error
+		if joined, err = d.withFiles(ctx, joined, func(w io.Writer) error { return d.Export(ctx, later, part, w) }); err != nil {
+			return earlier, err
+		}
+	}
+	joined.Generation = earlier.Generation
+	return joined, nil
 }
 
 // setTarget is WithTarget for a chain that is unpacked.

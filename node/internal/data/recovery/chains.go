@@ -49,6 +49,12 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 			return snap, nil
 		}
 		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)
+	} else if earlier, later, isBridged := plan.BridgeAt(q.seen, req.At); isBridged {
+		snap, err := r.cfg.Bridge(ctx, s, earlier, later)
+		if err == nil {
+			return snap, nil
+		}
+		trouble = fmt.Sprintf("; snapshot %d cannot be continued with the WAL of snapshot %d: %v", earlier.Generation, later.Generation, err)
 	}
 	for name, remote := range s.Remotes.All() {
 		// One that was added only to be read has another cluster's data, perhaps under the same names.

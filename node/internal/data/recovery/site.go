@@ -38,6 +38,8 @@ type Config struct {
 
 	ManagersKeys  func(state.Cluster) ([][]byte, error)
 	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // from other nodes
+	// Bridge is that of data.Store.
+	Bridge func(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error)
 }
 
 // Recoverer brings backups into the cluster of this node.

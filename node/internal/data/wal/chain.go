@@ -16,13 +16,14 @@ import (
 // chainWork is one turn of an archiver.
 type chainWork struct {
 	*Manager
-	state    *state.State
-	target   data.Target
-	server   engine.ChainSource
-	cut      engine.Cut
-	head     state.Snapshot // of the open chain; no ID: there is none
-	gap      time.Time      // where a chain ends that cannot be continued
-	stranded bool           // adding WAL has failed for long, and no base backup has just failed
+	state     *state.State
+	target    data.Target
+	server    engine.ChainSource
+	cut       engine.Cut
+	head      state.Snapshot // of the open chain; no ID: there is none
+	gap       time.Time      // where a chain ends that cannot be continued
+	unreached state.Archive  // that chain, if no node that is up has it
+	stranded  bool           // adding WAL has failed for long, and no base backup has just failed
 }
 
 // extent is how much a turn does.
@@ -101,6 +102,9 @@ func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) err
 	}
 	if errors.Is(err, engine.ErrGap) {
 		w.cfg.Emit(api.EventArchiveGap, w.target.Spec, "its archive cannot be continued after %s, so a base backup is taken: %v", w.head.Archive.Until.UTC().Format(time.RFC3339), err)
+		if !state.HeldByOther(w.cfg.Cluster.State(), w.head, "") {
+			w.unreached = w.head.Archive
+		}
 		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
 		return nil
 	}
@@ -112,7 +116,7 @@ func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) err
 
 // begin takes a base backup. The chain before it gets the WAL of the meantime, so that no time is left out.
 func (w *chainWork) begin(ctx context.Context, label func(*state.Snapshot)) error {
-	snap, end, err := w.cfg.Store.BaseBackup(ctx, w.state, w.target, w.server, w.cut)
+	snap, end, err := w.cfg.Store.BaseBackupAcrossGap(ctx, w.state, w.target, w.server, w.cut, w.unreached)
 	if err != nil {
 		return fmt.Errorf("base backup: %w", err)
 	}
