@@ -34,8 +34,6 @@ const (
 	slotsPerPage = paged.PageSize / indexEntry
 	tickSize     = 4
 	hintCount    = 1 << 14
-	// loadBatch is how many objects Open sorts before it adds them to the hash table, so that each page is written once for all.
-	loadBatch = 1 << 20
 )
 
 // indexMemory is the bytes that each of the index's three tables keeps in memory. They suffice for 100,000 objects.
@@ -57,7 +55,6 @@ type index struct {
 	packs     map[uint32]*indexedPack
 	packOf    []uint32 // by page of entries
 	freePages []uint32
-	loading   []paged.Pair // not in the hash table yet
 	objects   int
 	stored    int64 // their bytes
 }
@@ -70,8 +67,10 @@ type indexedPack struct {
 }
 
 func newIndex(dir string, memory int) *index {
-	return &index{hash: paged.NewHash(dir, memory), entries: paged.NewFile(dir, memory), ticks: paged.NewFile(dir, memory/4),
+	x := &index{hash: paged.NewHash(dir, memory), entries: paged.NewFile(dir, memory), ticks: paged.NewFile(dir, memory/4),
 		hints: make([]paged.Pair, hintCount), packs: map[uint32]*indexedPack{}}
+	x.hash.Inserted = x.dropEarlierCopy
+	return x
 }
 
 func (x *index) close() {
@@ -124,26 +123,17 @@ func (x *index) set(o indexed) {
 	x.hash.Insert(x.add(o))
 }
 
-// load is set for very many objects. They are not found before endLoad. Of two copies, the one that was stored later counts.
+// load is set for very many objects, and endLoad must follow. Of two copies, the one that was stored later counts.
 func (x *index) load(o indexed) {
 	x.mu.Lock()
-	x.loading = append(x.loading, x.add(o))
-	isFull := len(x.loading) == loadBatch
-	x.mu.Unlock()
-	if isFull {
-		x.endLoad()
-	}
+	defer x.mu.Unlock()
+	x.hash.InsertLater(x.add(o))
 }
 
 func (x *index) endLoad() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	slices.Sort(x.loading)
-	for _, p := range x.loading {
-		x.hash.Insert(p)
-		x.dropEarlierCopy(p)
-	}
-	x.loading = nil
+	x.hash.Flush()
 }
 
 func (x *index) dropEarlierCopy(p paged.Pair) {

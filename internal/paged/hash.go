@@ -2,8 +2,10 @@ package paged
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/maphash"
 	"iter"
+	"slices"
 	"sort"
 )
 
@@ -28,6 +30,9 @@ type Hash struct {
 	bits      uint8    // of a Key that choose its page
 	directory []uint32 // page numbers, by those bits
 	pages     uint32
+	waiting   []Pair // of InsertLater
+	// Inserted, unless it is nil, is called for each pair of InsertLater once it is in the Hash. It may use the Hash.
+	Inserted func(Pair)
 }
 
 // NewHash returns an empty Hash. The arguments are those of NewFile.
@@ -72,6 +77,7 @@ func (h *Hash) pageOf(k Key) uint32 { return h.directory[k>>(32-h.bits)] }
 // Positions yields those of a key. The Hash must not be used meanwhile.
 func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
+		h.Flush()
 		b := bucket{h.Read(h.pageOf(k))}
 		for i := b.search(NewPair(k, 0)); i < b.length() && b.at(i).Key() == k; i++ {
 			if !yield(b.at(i).Position()) {
@@ -85,6 +91,10 @@ func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 func (h *Hash) Insert(p Pair) {
 	b := bucket{h.Change(h.pageOf(p.Key()))}
 	for b.length() == pairsPerBucket && h.err == nil {
+		if b.at(0).Key() == b.at(pairsPerBucket-1).Key() { // no split would part them
+			h.err = fmt.Errorf("%w: one key has more than %d positions", ErrLost, pairsPerBucket)
+			return
+		}
 		h.split(p.Key())
 		b = bucket{h.Change(h.pageOf(p.Key()))}
 	}
@@ -97,8 +107,32 @@ func (h *Hash) Insert(p Pair) {
 	b.setLength(b.length() + 1)
 }
 
+// maxWaiting pairs take 8 MB.
+const maxWaiting = 1 << 20
+
+// InsertLater is Insert for many pairs in a row. They are sorted first, so that each page is written once for all.
+func (h *Hash) InsertLater(p Pair) {
+	if h.waiting = append(h.waiting, p); len(h.waiting) == maxWaiting {
+		h.Flush()
+	}
+}
+
+// Flush inserts the pairs of InsertLater now. Otherwise the next lookup does.
+func (h *Hash) Flush() {
+	waiting := h.waiting
+	h.waiting = nil
+	slices.Sort(waiting)
+	for _, p := range waiting {
+		h.Insert(p)
+		if h.Inserted != nil {
+			h.Inserted(p)
+		}
+	}
+}
+
 // Delete removes a pair, if it is there.
 func (h *Hash) Delete(p Pair) {
+	h.Flush()
 	b := bucket{h.Change(h.pageOf(p.Key()))}
 	if i := b.search(p); i < b.length() && b.at(i) == p {
 		copy(b.from(i), b.from(i+1))

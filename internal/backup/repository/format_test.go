@@ -120,8 +120,8 @@ func FuzzEnvelope(f *testing.F) {
 func FuzzDocuments(f *testing.F) {
 	ring := NewKeyRing()
 	sealed := must(must(ring.keySet()).seal(packEnvelope, make([]byte, 20_000), nil))
-	p := &pack{header: sealed[:headerSize], size: len(sealed), kind: nodeKind, entries: []entry{{end: 10}, {end: 20_000}}}
-	f.Add(must(cbor.Marshal(indexDocument{[]packTable{p.table()}, []string{BackupRef{ID: "0123456789abcdef"}.name()}, []digest{{}}})))
+	p := &pack{header: sealed[:headerSize], size: len(sealed), kind: nodeKind}
+	f.Add(must(cbor.Marshal(indexDocument{[]packTable{p.tableOf([]entry{{end: 10}, {end: 20_000}})}, []string{BackupRef{ID: "0123456789abcdef"}.name()}, []digest{{}}})))
 	f.Add(must(cbor.Marshal(Backup{Items: []Item{{"a", []tree.ID{{}}, []byte("b")}}}.document())))
 	f.Add(must(cbor.Marshal(keyFile{must(cbor.Marshal(keyContent{ring.Repository, ring.Keys, nil, 1})), make([]byte, ed25519.SignatureSize)})))
 	r := must(Open(f.Context(), &bucket{objects: map[string]bucketObject{p.name(): {data: sealed}}}, ring, Options{}))
@@ -137,12 +137,12 @@ func FuzzDocuments(f *testing.F) {
 			}
 			var doc indexDocument
 			parseDocument(plain, &doc)
-			x, err := doc.index(indexRef{}, nil)
+			x, err := doc.index(indexRef{}, nil, newTables())
 			if err != nil {
 				continue
 			}
 			for _, p := range x.packs {
-				for i := range p.entries {
+				for i := range p.entries.length {
 					check(t, r.readCopies(t.Context(), []location{{p, i}}, func(object, error) error { return nil }))
 				}
 			}

@@ -1,7 +1,6 @@
 package repository
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,14 +34,17 @@ type indexDocument struct {
 }
 
 // index shares the memory of known packs.
-func (d indexDocument) index(ref indexRef, known map[digest]*pack) (*index, error) {
+func (d indexDocument) index(ref indexRef, known map[digest]*pack, in *tables) (*index, error) {
 	x := &index{indexRef: ref, replaces: d.Replaces}
 	for _, table := range d.Packs {
-		p, err := table.pack()
-		if err != nil {
-			return nil, err
+		p := known[table.Digest]
+		if p == nil {
+			var err error
+			if p, err = table.pack(in); err != nil {
+				return nil, err
+			}
 		}
-		x.packs = append(x.packs, cmp.Or(known[p.digest], p))
+		x.packs = append(x.packs, p)
 	}
 	for _, name := range d.Backups {
 		backup, ok := parseBackupName(name)
@@ -54,12 +56,12 @@ func (d indexDocument) index(ref indexRef, known map[digest]*pack) (*index, erro
 	return x, nil
 }
 
-func (p *pack) weight() int { return tableWeight + len(p.entries)*entrySize }
+func weightOf(entries int) int { return tableWeight + entries*entrySize }
 
 func (x *index) weight() int {
 	sum := nameWeight * (len(x.backups) + len(x.replaces))
 	for _, p := range x.packs {
-		sum += p.weight()
+		sum += weightOf(p.entries.length)
 	}
 	return sum
 }
@@ -128,6 +130,9 @@ func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
 		ref.generation = successor(v.indexes[0].generation)
 	}
 	put := func(doc indexDocument) error {
+		if err := v.lostTables(); err != nil {
+			return err
+		}
 		sealed, err := r.keys.seal(indexEnvelope, nil, doc)
 		if err != nil {
 			return err
@@ -139,7 +144,7 @@ func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
 	weight := 0
 	for _, p := range x.packs {
 		doc.Packs = append(doc.Packs, p.table())
-		if weight += p.weight(); weight >= indexTarget {
+		if weight += weightOf(p.entries.length); weight >= indexTarget {
 			if err := put(doc); err != nil {
 				return err
 			}

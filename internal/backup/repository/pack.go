@@ -41,7 +41,7 @@ type pack struct {
 	scope   Scope
 	kind    objectKind
 	created time.Time // a copy keeps the time of the oldest original
-	entries []entry
+	entries *table    // nil until the pack is sealed
 }
 
 // entry is an object in a pack. It begins where the one before it ends.
@@ -52,12 +52,12 @@ type entry struct {
 
 func (p *pack) name() string { return packName(p.digest) }
 
-// offset returns the plain bytes before an entry; for len(entries), those of all.
+// offset returns the plain bytes before an entry; for their number, those of all.
 func (p *pack) offset(i int) int {
 	if i == 0 {
 		return 0
 	}
-	return int(p.entries[i-1].end)
+	return int(p.entry(i - 1).end)
 }
 
 // packTable is the document at the end of a pack. Its copy in an index also has the last three fields.
@@ -72,35 +72,47 @@ type packTable struct {
 }
 
 func (p *pack) table() packTable {
-	entries := make([]byte, 0, len(p.entries)*entrySize)
-	for i, e := range p.entries {
-		entries = binary.BigEndian.AppendUint32(append(entries, e.id[:]...), e.end-uint32(p.offset(i)))
+	entries := make([]entry, p.entries.length)
+	for i := range entries {
+		entries[i] = p.entry(i)
 	}
-	return packTable{p.scope, p.kind, p.created.Unix(), entries, p.digest, p.header, p.size}
+	return p.tableOf(entries)
+}
+
+func (p *pack) tableOf(entries []entry) packTable {
+	encoded := make([]byte, 0, len(entries)*entrySize)
+	var start uint32
+	for _, e := range entries {
+		encoded = binary.BigEndian.AppendUint32(append(encoded, e.id[:]...), e.end-start)
+		start = e.end
+	}
+	return packTable{p.scope, p.kind, p.created.Unix(), encoded, p.digest, p.header, p.size}
 }
 
 var errTable = fmt.Errorf("%w: bad table of contents", ErrDamaged)
 
-func (t packTable) pack() (*pack, error) {
+func (t packTable) pack(in *tables) (*pack, error) {
 	count := len(t.Entries) / entrySize
 	if t.Kind != chunkKind && t.Kind != nodeKind || len(t.Header) != headerSize || !validSize(t.Size) ||
 		count*entrySize != len(t.Entries) || count > maxPackEntries {
 		return nil, errTable
 	}
-	p := &pack{t.Digest, t.Header, t.Size, t.Scope, t.Kind, time.Unix(t.Created, 0), make([]entry, 0, count)}
+	p := &pack{t.Digest, t.Header, t.Size, t.Scope, t.Kind, time.Unix(t.Created, 0), nil}
+	entries := make([]entry, 0, count)
 	var end uint32
 	for raw := range slices.Chunk(t.Entries, entrySize) {
 		length := binary.BigEndian.Uint32(raw[idSize:])
 		if end += length; length == 0 || length > maxEntry || int(end) > plainSize(t.Size) {
 			return nil, errTable
 		}
-		p.entries = append(p.entries, entry{tree.ID(raw), end})
+		entries = append(entries, entry{tree.ID(raw), end})
 	}
+	in.store(p, entries)
 	return p, nil
 }
 
 // readTable describes a pack that no index has.
-func (r *Repository) readTable(ctx context.Context, d digest, size int64) (*pack, error) {
+func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *tables) (*pack, error) {
 	header, err := r.remote.Get(ctx, packName(d), 0, headerSize)
 	if err != nil {
 		return nil, err
@@ -127,7 +139,7 @@ func (r *Repository) readTable(ctx context.Context, d digest, size int64) (*pack
 		return nil, err
 	}
 	table.Digest, table.Header, table.Size = d, p.header, p.size
-	return table.pack()
+	return table.pack(in)
 }
 
 // reference leads from a node to an object.

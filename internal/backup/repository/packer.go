@@ -3,7 +3,6 @@ package repository
 import (
 	"bytes"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +40,7 @@ type packer struct {
 type openPack struct {
 	*pack // nil while body is empty
 	body  []byte
+	added []entry
 }
 
 func (r *Repository) newPacker(ctx context.Context, v *view) *packer {
@@ -60,7 +60,7 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 		target = minPack
 	}
 	size := len(p.body) + lengthSize + len(o.refs)*referenceSize + len(o.stored)
-	if p.pack != nil && (p.scope != scope || size+p.weight() > target || len(p.entries) == maxPackEntries) {
+	if p.pack != nil && (p.scope != scope || size+weightOf(len(p.added)) > target || len(p.added) == maxPackEntries) {
 		if err := w.send(ctx, p); err != nil {
 			return nil, err
 		}
@@ -79,7 +79,7 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 	} else {
 		p.body = append(p.body, o.stored...)
 	}
-	p.entries = append(p.entries, entry{o.id, uint32(len(p.body))})
+	p.added = append(p.added, entry{o.id, uint32(len(p.body))})
 	return p.pack, context.Cause(w.ctx)
 }
 
@@ -105,11 +105,12 @@ func (w *packer) send(ctx context.Context, p *openPack) error {
 }
 
 func (w *packer) put(p openPack) error {
-	sealed, err := w.r.keys.seal(packEnvelope, p.body, p.table())
+	sealed, err := w.r.keys.seal(packEnvelope, p.body, p.tableOf(p.added))
 	if err != nil {
 		return err
 	}
-	p.digest, p.header, p.size, p.entries = digestOf(sealed), bytes.Clone(sealed[:headerSize]), len(sealed), slices.Clone(p.entries)
+	p.digest, p.header, p.size = digestOf(sealed), bytes.Clone(sealed[:headerSize]), len(sealed)
+	w.view.tables.store(p.pack, p.added)
 	began := time.Now()
 	if err := w.r.remote.Put(w.ctx, p.name(), sealed); err != nil {
 		return err

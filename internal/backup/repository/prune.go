@@ -168,6 +168,9 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 			return err
 		}
 		p.addScope(scope, u)
+		if err := u.err(p.view); err != nil { // what is not found looks unused
+			return err
+		}
 	}
 	p.addUnreadable()
 	p.result.Broken, _ = splitBroken(p.broken)

@@ -47,9 +47,9 @@ type packUse struct {
 
 func (v *view) useOf(p *pack, u *usage) packUse {
 	use := packUse{replacements: set[*pack]{}}
-	for i := range p.entries {
+	for i := range p.entries.length {
 		at := location{p, i}
-		if !u.live[at.key()] {
+		if !u.live.has(at.key()) {
 			continue
 		}
 		best, condition := v.best(p.scope, at.key())
@@ -96,7 +96,7 @@ func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *usage) {
 		case !use.essential:
 			plan.mark = append(plan.mark, p)
 		case !p.created.After(plan.foreignUntil[scope]): // a new pack would have a key that the former writer lacks
-		case 2*use.bytes < p.offset(len(p.entries)):
+		case 2*use.bytes < p.offset(p.entries.length):
 			move.objects, move.packs = append(move.objects, use.objects...), append(move.packs, p)
 		case p.size < smallPack:
 			small.objects, small.packs = append(small.objects, use.objects...), append(small.packs, p)

@@ -73,7 +73,7 @@ func (r *Repository) read(ctx context.Context, v *view, scope Scope, keys []key,
 			}
 		}
 		if len(next) == 0 {
-			return lost, nil
+			return lost, v.lostTables()
 		}
 		err := r.readCopies(ctx, next, func(o object, fault error) error {
 			if fault == nil {
@@ -106,6 +106,9 @@ func (r *Repository) readCopies(ctx context.Context, locations []location, each 
 			o, fault := object{key: at.key()}, err
 			if err == nil {
 				o, fault = plain.object(at)
+			}
+			if err := p.entries.in.err(); err != nil { // the fault is not the pack's
+				return err
 			}
 			if isLost(fault) {
 				r.suspects.Store(p.digest, true)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -44,7 +45,31 @@ type Upload struct {
 
 	mu     sync.Mutex // guards what follows, and the closures, during Add
 	packer *packer
-	packed map[Scope]map[key]*pack // objects that are newer than view
+	packed map[Scope]*packedObjects // those that are newer than view
+}
+
+// packedObjects are those that an Upload has put into packs. One that it forgets is only uploaded twice.
+type packedObjects struct {
+	objectSet // with positions in packs
+	packs     []*pack
+}
+
+func (o *packedObjects) note(k key, p *pack) {
+	if len(o.packs) == 0 || o.packs[len(o.packs)-1] != p {
+		o.packs = append(o.packs, p)
+	}
+	o.Add(k.flat(), paged.Value{uint64(len(o.packs) - 1)})
+}
+
+// packOf returns nil for an object that is in no pack. o may be nil.
+func (o *packedObjects) packOf(k key) *pack {
+	if o == nil {
+		return nil
+	}
+	if position, has := o.Get(k.flat()); has {
+		return o.packs[position[0]]
+	}
+	return nil
 }
 
 // closure is a set of packs that has all objects of a tree.
@@ -75,7 +100,7 @@ func (r *Repository) Begin(ctx context.Context, opts UploadOptions) (*Upload, er
 		return nil, err
 	}
 	u := &Upload{r: r, opts: opts, sequence: 1, view: v, trees: map[scopedRoot]*addedTree{},
-		packer: r.newPacker(ctx, v), packed: map[Scope]map[key]*pack{}}
+		packer: r.newPacker(ctx, v), packed: map[Scope]*packedObjects{}}
 	if len(v.listed.backups) > 0 { // now, so that a writer that stalls does not overtake its successor
 		u.sequence = successor(v.listed.backups[0].Sequence)
 	}
@@ -133,7 +158,7 @@ func (u *Upload) reuse(c closure, scope Scope, k key) bool {
 func (u *Upload) reuseLocked(c closure, scope Scope, k key) bool {
 	p, condition := u.view.best(scope, k)
 	if condition != usable {
-		p = u.packed[scope][k]
+		p = u.packed[scope].packOf(k)
 	}
 	if p != nil {
 		c.packs[p] = true
@@ -146,7 +171,7 @@ func (u *Upload) store(ctx context.Context, c closure, scope Scope, objects ...o
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.packed[scope] == nil {
-		u.packed[scope] = map[key]*pack{}
+		u.packed[scope] = &packedObjects{objectSet: newObjectSet()}
 	}
 	for _, o := range objects {
 		if u.reuseLocked(c, scope, o.key) {
@@ -156,7 +181,8 @@ func (u *Upload) store(ctx context.Context, c closure, scope Scope, objects ...o
 		if err != nil {
 			return err
 		}
-		u.packed[scope][o.key], c.packs[p] = p, true
+		u.packed[scope].note(o.key, p)
+		c.packs[p] = true
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (u *Upload) uploadTree(ctx context.Context, scope Scope, root tree.ID, sour
 func (t *treeUpload) walk(ctx context.Context, root tree.ID, send func([]reference)) error {
 	var b batch
 	var chunks []reference
-	seen := set[key]{}
+	seen := newObjectSet()
 	for stack := []reference{{key: key{nodeKind, root}}}; len(stack) > 0; {
 		rest := max(0, len(stack)-batchObjects)
 		nodes := slices.Clone(stack[rest:])

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -42,7 +43,7 @@ func (r *Repository) readUsers(ctx context.Context, refs []BackupRef) (all users
 
 // usage is what some backups need of a scope.
 type usage struct {
-	live   set[key]
+	live   objectSet
 	lost   map[key]error // live, but without a readable copy
 	broken set[BackupRef]
 	// blind is the time of the newest backup that has lost a node. What else that backup needs is unknown.
@@ -51,12 +52,14 @@ type usage struct {
 
 // findUsage reads the nodes of trees level by level, and those chunks whose packs are in doubt.
 func (r *Repository) findUsage(ctx context.Context, v *view, scope Scope, roots map[tree.ID][]*BackupRef) (*usage, error) {
-	u := &usage{live: set[key]{}, lost: map[key]error{}, broken: set[BackupRef]{}}
+	u := &usage{live: newObjectSet(), lost: map[key]error{}, broken: set[BackupRef]{}}
 	parents := map[key][]key{} // of all that is read
 	var next []key
 	for root := range roots {
 		k := key{nodeKind, root}
-		next, u.live[k], parents[k] = append(next, k), true, nil
+		u.live.add(k)
+		next = append(next, k)
+		parents[k] = nil
 	}
 	visit := func(o object) error {
 		for _, ref := range o.refs {
@@ -82,8 +85,11 @@ func (r *Repository) findUsage(ctx context.Context, v *view, scope Scope, roots 
 	}
 	u.blame(chunkKind, parents, roots)
 	u.blind = u.blame(nodeKind, parents, roots)
-	return u, nil
+	return u, u.err(v)
 }
+
+// err reports that the disk has lost a part of what the usage rests on.
+func (u *usage) err(v *view) error { return cmp.Or(u.live.Err(), v.lostTables()) }
 
 // blame notes the backups that have lost objects of a kind, and returns the time of the newest.
 func (u *usage) blame(kind objectKind, parents map[key][]key, roots map[tree.ID][]*BackupRef) (newest time.Time) {

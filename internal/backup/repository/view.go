@@ -1,7 +1,6 @@
 package repository
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +24,7 @@ type view struct {
 	suspects   set[digest]
 	unreadable map[string]error // indexes and packs, by name
 	catalogs   map[Scope]*catalog
+	tables     *tables // the entries of the packs. Later views share them
 }
 
 // condition orders the copies of an object, the best first.
@@ -59,10 +59,16 @@ func (r *Repository) refresh(ctx context.Context, written ...*pack) (*view, erro
 	if err != nil {
 		return nil, err
 	}
-	l := &loader{r: r, old: cmp.Or(r.view.Load(), &view{}), known: map[digest]*pack{},
-		view: &view{listed: listed, packs: map[digest]*pack{}, unreadable: map[string]error{}}}
+	old := r.view.Load()
+	if old == nil || old.tables.err() != nil {
+		old = &view{tables: newTables()}
+	}
+	l := &loader{r: r, old: old, known: map[digest]*pack{},
+		view: &view{listed: listed, packs: map[digest]*pack{}, unreadable: map[string]error{}, tables: old.tables}}
 	for _, p := range written {
-		l.known[p.digest] = p
+		if p.entries.in == l.tables {
+			l.known[p.digest] = p
+		}
 	}
 	maps.Copy(l.known, l.old.packs)
 	if err := l.loadIndexes(ctx); err != nil {
@@ -71,7 +77,7 @@ func (r *Repository) refresh(ctx context.Context, written ...*pack) (*view, erro
 	if err := l.loadUnindexed(ctx); err != nil {
 		return nil, err
 	}
-	l.catalogs = catalogsOf(l.packs, l.old.catalogs)
+	l.catalogs = catalogsOf(l.packs)
 	l.suspects = r.markSuspects(ctx, listed)
 	r.view.Store(l.view)
 	return l.view, nil
@@ -150,7 +156,7 @@ func (l *loader) readIndexes(ctx context.Context, refs []indexRef, into map[inde
 		var doc indexDocument
 		err := l.r.getDocument(ctx, ref.name(), indexEnvelope, &doc)
 		if err == nil {
-			read[i], err = doc.index(ref, l.known)
+			read[i], err = doc.index(ref, l.known, l.tables)
 		}
 		return l.note(ctx, ref.name(), err)
 	})
@@ -173,7 +179,7 @@ func (l *loader) loadUnindexed(ctx context.Context) error {
 		if read[i] = l.known[d]; read[i] != nil {
 			return nil
 		}
-		if read[i], err = l.r.readTable(ctx, d, l.listed.packs[d]); errors.Is(err, ErrDamaged) {
+		if read[i], err = l.r.readTable(ctx, d, l.listed.packs[d], l.tables); errors.Is(err, ErrDamaged) {
 			l.r.suspects.Store(d, true)
 		}
 		return l.note(ctx, packName(d), err)
@@ -237,4 +243,12 @@ func (v *view) unknownPack() error {
 		}
 	}
 	return nil
+}
+
+// lostTables is tables.err. The zero view has none to lose.
+func (v *view) lostTables() error {
+	if v.tables == nil {
+		return nil
+	}
+	return v.tables.err()
 }
