@@ -69,7 +69,7 @@ func unpackPackage(file string, root target, suffix string) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	return unpack(root, false, maxBytes, func(u *Unpacker) error {
+	return unpack(root, maxBytes, func(u *Unpacker) error {
 		u.suffix = suffix
 		if bytes.HasPrefix(begin, []byte("PK")) {
 			return u.zip(f, info.Size())

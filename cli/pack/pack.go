@@ -49,15 +49,10 @@ func onDisk(dir string, fill func(target) error) error {
 // Unpacker writes the entries of an archive below a directory, and nothing outside it, whatever the archive says.
 type Unpacker struct {
 	root    target
-	owners  bool    // entries get the archive's owners
 	dirs    []entry // their modes and times come last: they may be read-only
 	suffix  string  // files and links without it are left out
 	entries int
 	room    int64
-	// isSnapshot says that the archive is the operator's own data, which no limit may keep from them.
-	isSnapshot bool
-	lastParent string // the directory of the last entry, which exists
-	block      []byte // for addSparse
 }
 
 // entry is the metadata of one file in an archive.
@@ -68,8 +63,8 @@ type entry struct {
 	uid, gid int
 }
 
-func unpack(root target, owners bool, room int64, read func(*Unpacker) error) error {
-	u := &Unpacker{root: root, owners: owners, room: room}
+func unpack(root target, room int64, read func(*Unpacker) error) error {
+	u := &Unpacker{root: root, room: room}
 	if err := read(u); err != nil {
 		return err
 	}
@@ -91,15 +86,6 @@ func (u *Unpacker) tar(r io.Reader) error {
 			return fmt.Errorf("read the archive: %w", err)
 		}
 		e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
-		if u.isSnapshot && h.Typeflag == tar.TypeFifo {
-			if err := u.pipe(e); err != nil {
-				return fmt.Errorf("%s: %w", e.name, err)
-			}
-			continue
-		}
-		if u.isSnapshot && h.Typeflag == tar.TypeDir {
-			e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
-		}
 		switch h.Typeflag {
 		case tar.TypeXGlobalHeader: // git archive writes one
 			continue
@@ -124,11 +110,10 @@ func clean(name string) string { return path.Clean(strings.TrimPrefix(name, "/")
 
 // parent makes the directory that an entry is in, if the archive has none.
 func (u *Unpacker) parent(e entry) error {
-	if u.entries++; u.entries > maxEntries && !u.isSnapshot {
+	if u.entries++; u.entries > maxEntries {
 		return fmt.Errorf("the archive has more than %d entries", maxEntries)
 	}
-	if up := path.Dir(e.name); up != "." && up != u.lastParent {
-		u.lastParent = up
+	if up := path.Dir(e.name); up != "." {
 		return u.root.MkdirAll(up, 0o755)
 	}
 	return nil
@@ -153,11 +138,7 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 	if err := u.parent(e); err != nil || !strings.HasSuffix(e.name, u.suffix) {
 		return err
 	}
-	add := u.root.Add
-	if u.isSnapshot {
-		add = u.addSparse
-	}
-	n, err := add(e.name, io.LimitReader(content, u.room+1))
+	n, err := u.root.Add(e.name, io.LimitReader(content, u.room+1))
 	if u.room -= n; u.room < 0 && err == nil {
 		err = fmt.Errorf("the archive has more than %d GiB", maxBytes>>30)
 	}
@@ -167,16 +148,11 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 	return u.dress(e)
 }
 
-// dress gives an entry the mode, times and maybe the owner that the archive has.
+// dress gives an entry the mode and times that the archive has.
 func (u *Unpacker) dress(e entry) error {
 	disk, ok := u.root.(upload.Disk)
 	if !ok {
 		return u.root.Chmod(e.name, e.mode)
-	}
-	if u.owners {
-		if err := disk.Lchown(e.name, e.uid, e.gid); err != nil {
-			return err
-		}
 	}
 	if err := u.root.Chmod(e.name, e.mode); err != nil {
 		return err

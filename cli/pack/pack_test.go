@@ -99,6 +99,7 @@ func TestNothingIsWrittenOutside(t *testing.T) {
 		if Package(file, dir) == nil {
 			t.Errorf("archive %d was unpacked", i)
 		}
+		_ = Snapshot(archive, dir) // it takes the pipe
 		entries, err := os.ReadDir(parent)
 		if err != nil || len(entries) != 2 {
 			t.Errorf("archive %d left %v, %v", i, entries, err)

@@ -2,15 +2,14 @@ package pack
 
 import (
 	"os"
-	"path"
 	"syscall"
 )
 
-func makePipe(root *os.Root, name string) error {
-	dir, err := root.Open(path.Dir(name))
+func makePipe(in *os.Root, name string) error {
+	dir, err := in.Open(".")
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return syscall.Mknodat(int(dir.Fd()), path.Base(name), syscall.S_IFIFO|0o600, 0)
+	return syscall.Mknodat(int(dir.Fd()), name, syscall.S_IFIFO|0o600, 0)
 }

@@ -1,54 +1,162 @@
 package pack
 
 import (
+	"archive/tar"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
-	"math"
+	"io/fs"
 	"os"
-
-	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"path"
+	"slices"
+	"strings"
 )
-
-// Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
-// It takes all that a snapshot can have: any number of entries, named pipes, and holes.
-func Snapshot(r io.Reader, dir string) error {
-	return onDisk(dir, func(root target) error {
-		return unpack(root, os.Geteuid() == 0, math.MaxInt64-1, func(u *Unpacker) error {
-			u.isSnapshot = true
-			return u.tar(r)
-		})
-	})
-}
 
 // holeSize is the unit in which snapshots have holes.
 const holeSize = 64 << 10
 
+// Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
+// These are the operator's own data, so it has no limits, and takes named pipes and holes too.
+func Snapshot(r io.Reader, dir string) error {
+	top, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, holeSize)}
+	defer func() {
+		for _, d := range u.way {
+			_ = d.Close() // nothing is written through it
+		}
+	}()
+	for t := tar.NewReader(r); ; {
+		h, err := t.Next()
+		if err == io.EOF { //nolint:errorlint // a wrapped one is a failure of the sender
+			return u.finish()
+		}
+		if err != nil {
+			return fmt.Errorf("read the archive: %w", err)
+		}
+		if err := u.add(h, t); err != nil {
+			return fmt.Errorf("%.300s: %w", clean(h.Name), err)
+		}
+	}
+}
+
+type snapshotUnpacker struct {
+	way    []openDir // from the top to the directory of the last entry. Each path would otherwise be resolved anew
+	dirs   []entry   // their modes and times come last: they may be read-only
+	owners bool
+	block  []byte
+}
+
+type openDir struct {
+	*os.Root
+	name string // from the top
+}
+
+// enter opens a directory, and makes it if the archive has not.
+func (u *snapshotUnpacker) enter(name string) (*os.Root, error) {
+	for {
+		last := u.way[len(u.way)-1]
+		if last.name == name {
+			return last.Root, nil
+		}
+		rest, isBelow := strings.CutPrefix(name, last.name+"/")
+		if !isBelow && last.name != "." {
+			u.way = u.way[:len(u.way)-1]
+			_ = last.Close()
+			continue
+		}
+		next, _, _ := strings.Cut(rest, "/")
+		_ = last.Mkdir(next, 0o755) // mostly it exists; other errors come again
+		sub, err := last.OpenRoot(next)
+		if err != nil {
+			return nil, err
+		}
+		u.way = append(u.way, openDir{sub, path.Join(last.name, next)})
+	}
+}
+
+func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
+	e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
+	dir, err := u.enter(path.Dir(e.name))
+	if err != nil {
+		return err
+	}
+	name := path.Base(e.name)
+	switch h.Typeflag {
+	case tar.TypeDir:
+		e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
+		u.dirs = append(u.dirs, e)
+		return dir.MkdirAll(name, 0o700)
+	case tar.TypeLink:
+		return u.way[0].Link(clean(h.Linkname), e.name)
+	case tar.TypeSymlink:
+		if err := dir.Symlink(h.Linkname, name); err != nil || !u.owners {
+			return err
+		}
+		return dir.Lchown(name, e.uid, e.gid)
+	case tar.TypeFifo:
+		if makePipe(dir, name) != nil { // it has no content, so it may be left out where the system has none
+			return nil
+		}
+	case tar.TypeReg:
+		if err := u.write(dir, name, content); err != nil {
+			return err
+		}
+	default:
+		return fmt.Errorf("no snapshot has an entry of the tar type %q", h.Typeflag)
+	}
+	return u.setMetadata(dir, e)
+}
+
+func (u *snapshotUnpacker) finish() error {
+	for _, e := range slices.Backward(u.dirs) {
+		dir, err := u.enter(path.Dir(e.name))
+		if err == nil {
+			err = u.setMetadata(dir, e)
+		}
+		if err != nil {
+			return fmt.Errorf("%.300s: %w", e.name, err)
+		}
+	}
+	return nil
+}
+
+func (u *snapshotUnpacker) setMetadata(dir *os.Root, e entry) error {
+	name := path.Base(e.name)
+	if u.owners {
+		if err := dir.Lchown(name, e.uid, e.gid); err != nil {
+			return err
+		}
+	}
+	return errors.Join(dir.Chtimes(name, e.time, e.time), dir.Chmod(name, e.mode))
+}
+
 var zeros [holeSize]byte
 
-// addSparse writes a file and leaves out its blocks of zeros. An archive has zeros where the snapshot has holes.
-func (u *Unpacker) addSparse(name string, content io.Reader) (size int64, err error) {
-	f, err := u.root.(upload.Disk).OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+// write leaves out blocks of zeros, because an archive has those where the snapshot has holes.
+func (u *snapshotUnpacker) write(dir *os.Root, name string, content io.Reader) (err error) {
+	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if u.block == nil {
-		u.block = make([]byte, holeSize)
-	}
+	var size int64
 	for endsInHole := false; ; {
 		n, err := fill(u.block, content)
 		switch {
 		case err != nil:
-			return size, err
+			return err
 		case n == 0 && endsInHole:
-			return size, f.Truncate(size)
+			return f.Truncate(size)
 		case n == 0:
-			return size, nil
+			return nil
 		}
 		if endsInHole = bytes.Equal(u.block[:n], zeros[:]); !endsInHole {
 			if _, err := f.WriteAt(u.block[:n], size); err != nil {
-				return size, err
+				return err
 			}
 		}
 		size += int64(n)
@@ -62,19 +170,8 @@ func fill(b []byte, r io.Reader) (n int, err error) {
 		more, err = r.Read(b[n:])
 		n += more
 	}
-	if err == io.EOF { //nolint:errorlint // a wrapped one is a failure of the sender
+	if err == io.EOF { //nolint:errorlint // as in Snapshot
 		return n, nil
 	}
 	return n, err
-}
-
-// pipe makes a named pipe. It has no content, so it is left out where the system or the file system has none.
-func (u *Unpacker) pipe(e entry) error {
-	if err := u.parent(e); err != nil {
-		return err
-	}
-	if makePipe(u.root.(upload.Disk).Root, e.name) != nil {
-		return nil
-	}
-	return u.dress(e)
 }
