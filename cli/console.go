@@ -34,6 +34,8 @@ type console struct {
 	colorErr bool
 	width    int // columns of the terminal
 
+	planWarnings []string // of the plan that was shown last
+
 	node    string // --node
 	context string // --context
 	json    bool   // --json

@@ -278,6 +278,7 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 // consent shows the plan and asks.
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
 	op.compose.relocateAll(plan.Warnings)
+	op.planWarnings = plan.Warnings
 	op.sayContext()
 	fmt.Fprint(op.talk(), op.inContext(renderPlan(plan, op.paint(), op.wrapWidth())))
 	others := ch.Others(plan)

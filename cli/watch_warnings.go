@@ -2,6 +2,8 @@ package cli
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -15,6 +17,7 @@ func isStillStarting(in api.Instance) bool {
 func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
+		in.StartWarning = withoutPlanned(in.StartWarning, w.planWarnings)
 		key := in.Service + " " + in.StartWarning
 		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && !isStillStarting(in) {
 			continue
@@ -25,4 +28,13 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// withoutPlanned removes from an instance's warnings each skipped snapshot that the plan has announced. Their figures may differ.
+func withoutPlanned(warnings string, planned []string) string {
+	const skipped = " gets no snapshot before this update"
+	return strings.Join(slices.DeleteFunc(strings.Split(warnings, "; "), func(warning string) bool {
+		store, _, isSkip := strings.Cut(warning, skipped)
+		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skipped) })
+	}), "; ")
 }

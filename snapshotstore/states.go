@@ -68,6 +68,7 @@ type StateInfo struct {
 	// Changed counts entries that changed while they were read. The snapshot is consistent only if it is 0; otherwise
 	// it is usable only for a warm copy.
 	Changed uint64
+	AtRest  bool     // as in directory.Scanned
 	Skipped uint64   // sockets and devices, which are left out
 	Left    []string // the first skipped entries, each with its kind
 }
@@ -120,7 +121,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 	p := &statePut{s: s, opts: opts, key: key}
 	p.objects = s.snapshotWriter(key, by, &p.stored)
 	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
-		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
+		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, TempDir: s.dir, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if elsewhere != nil {
 		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
 		p.scan.HasChunk = func(id ID) bool { return elsewhere(id) || s.packs.touch(id) }
@@ -137,7 +138,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 // root completes the snapshot of what a scan has found.
 func (p *statePut) root(ctx context.Context, found directory.Scanned) (StateInfo, error) {
 	info := StateInfo{Totals: found.Top.Dir.Totals, Read: found.Read, Unchanged: found.Unchanged, Changed: found.Changed,
-		Skipped: found.Skipped, Left: found.Left}
+		AtRest: found.AtRest, Skipped: found.Skipped, Left: found.Left}
 	err := p.s.putRoot(ctx, p.objects, p.objects.Root(found.Top, found.Content), p.opts.Known, &info)
 	info.Stored = p.stored.Load()
 	return info, err

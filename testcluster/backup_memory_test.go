@@ -25,12 +25,9 @@ func TestAgentMemoryDuringBackups(t *testing.T) {
 	n, bucket := site.Node(0), startBucket(t, site, s3)
 	checkPeak := func(what string) {
 		t.Helper()
-		var peak, mapped int // kB
-		r := n.Exec(t.Context(), "/bin/sh", "-ec", `cd /proc/$(pgrep -of '^[^ ]*isonomia agent'); awk '/^(VmHWM|RssFile)/ {print $2}' status; echo 5 >clear_refs`)
-		_, err := fmt.Sscan(r.Stdout, &peak, &mapped)
-		succeeded(t, r.Failure(), err)
-		t.Logf("%s: the agent's peak is %d MB, with %d of mapped files", what, peak<<10/1e6, mapped<<10/1e6)
-		if peak<<10/1e6 >= mostMB {
+		peak, mapped := agentPeak(t, n)
+		t.Logf("%s: the agent's peak is %d MB, with %d of mapped files", what, peak/1e6, mapped/1e6)
+		if peak/1e6 >= mostMB {
 			t.Errorf("not under %d MB", mostMB)
 		}
 	}
@@ -60,4 +57,13 @@ func TestAgentMemoryDuringBackups(t *testing.T) {
 	checkPeak("streamed verification")
 	deployed(t, cli(t, n, "backup", "remote", "set", "far", "--writable"))
 	measure("streamed backup", "backup", "run")
+}
+
+// agentPeak returns the most bytes that an agent has had in memory since the last call, and those of mapped files now.
+func agentPeak(t *testing.T, n *Node) (peak, mapped int64) {
+	t.Helper()
+	r := n.Exec(t.Context(), "/bin/sh", "-ec", `cd /proc/$(pgrep -of '^[^ ]*isonomia agent'); awk '/^(VmHWM|RssFile)/ {print $2}' status; echo 5 >clear_refs`)
+	_, err := fmt.Sscan(r.Stdout, &peak, &mapped)
+	succeeded(t, r.Failure(), err)
+	return peak << 10, mapped << 10
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Survey gathers what the facts of a state say about its files. It can be part of any walk.
@@ -46,6 +47,9 @@ func Dump(ctx context.Context, m Locator, in activate.Instance, final bool) (act
 }
 
 func (s *Survey) add(e *Entry) error {
+	if tree.SnapshotLimits.LeavesOut(e.Path, e.Is(unix.S_IFDIR)) { // the facts must be those of the snapshot
+		return fs.SkipDir
+	}
 	if e.Is(unix.S_IFREG) {
 		s.Count(e.Size)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -65,6 +66,7 @@ func (a *Agent) warnOfNoSnapshot(s *state.State, r, store state.InstanceSpec, wh
 	if refusal, ok := errors.AsType[forecast.Refusal](why); ok {
 		reason = refusal.Reason
 	}
+	reason = strings.ReplaceAll(reason, "; ", ", ") // a semicolon parts the warnings of an instance
 	text := plan.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))
 	a.instances.warnings.Store(startWarning{r.Key, store.Service}, text)
 	a.cfg.emit("state-failed", r, "%s", text)
@@ -135,11 +137,11 @@ func (a *Agent) forecastBeforeCopy(ctx context.Context, s *state.State, r state.
 }
 
 // warmCopy copies data in use, and forecasts the pause that would complete the snapshot. It copies them once more if
-// that would halve a long pause, as after a first copy that took hours.
-func (a *Agent) warmCopy(ctx context.Context, s *state.State, r state.Instance) (d data.Dumped, f budget.Forecast, err error) {
+// that would halve a long pause, as after a first copy that took hours. mayBeLast says that no pause follows if the data are unchanged.
+func (a *Agent) warmCopy(ctx context.Context, s *state.State, r state.Instance, mayBeLast bool) (d data.Dumped, f budget.Forecast, err error) {
 	for round := 1; ; round++ {
 		stored := d.Snapshot.Stored
-		if d, err = a.instances.dump(ctx, s, r, data.Running); err != nil || !d.Live {
+		if d, err = a.instances.dump(ctx, s, r, data.Running); err != nil || !d.Live || mayBeLast && isLargeAndUnchanged(d) {
 			return d, f, err
 		}
 		d.Snapshot.Stored += stored
@@ -150,9 +152,16 @@ func (a *Agent) warmCopy(ctx context.Context, s *state.State, r state.Instance) 
 	}
 }
 
+// isLargeAndUnchanged reports whether a warm copy may stand for the snapshot of a single store, and would spare a noticeable pause.
+func isLargeAndUnchanged(d data.Dumped) bool { return d.Unchanged && !sizeOf(d.Snapshot).IsSmall() }
+
+func sizeOf(snap state.Snapshot) budget.Forecast {
+	return budget.Forecast{Entries: snap.Files, Bytes: snap.Size}
+}
+
 // forecastPause returns an empty forecast if it cannot look at the files. The pause meets that error too.
 func (a *Agent) forecastPause(ctx context.Context, s *state.State, r state.Instance, warm state.Snapshot) (f budget.Forecast, least time.Duration) {
-	if f = (budget.Forecast{Entries: warm.Files, Bytes: warm.Size}); f.IsSmall() {
+	if f = sizeOf(warm); f.IsSmall() {
 		return f, 0
 	}
 	if t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim)); err == nil {
@@ -164,7 +173,7 @@ func (a *Agent) forecastPause(ctx context.Context, s *state.State, r state.Insta
 // warmBeforeStop prepares the snapshot that a running instance gets when it stops for an update.
 func (a *Agent) warmBeforeStop(ctx context.Context, s *state.State, old state.Instance, generation uint64) {
 	err := a.withinAllowance(ctx, s, old, generation, func(ctx context.Context) error {
-		_, f, err := a.warmCopy(ctx, s, old)
+		_, f, err := a.warmCopy(ctx, s, old, false)
 		if err != nil {
 			return err
 		}

@@ -213,7 +213,7 @@ func (c *nodeCut) copyInUse(ctx context.Context, s *state.State, x *cutStore) (e
 		return nil
 	}
 	if r.Phase == state.Active {
-		x.dumped, x.forecast, err = c.agent.warmCopy(ctx, s, r)
+		x.dumped, x.forecast, err = c.agent.warmCopy(ctx, s, r, c.isOfOneStore())
 		x.foreseen = time.Now()
 	} else { // its callers wait
 		x.dumped, err = c.agent.instances.dump(ctx, s, r, data.Ended)
@@ -224,7 +224,8 @@ func (c *nodeCut) copyInUse(ctx context.Context, s *state.State, x *cutStore) (e
 		}
 		return x.failure(err)
 	}
-	if needsPause := r.Phase == state.Active && (x.dumped.Live || r.Spec.Type == types.Volume); !needsPause {
+	isComplete := c.isOfOneStore() && isLargeAndUnchanged(x.dumped)
+	if needsPause := r.Phase == state.Active && (x.dumped.Live || r.Spec.Type == types.Volume); !needsPause || isComplete {
 		x.method = byDump
 	}
 	if x.method == byFreeze {

@@ -1,9 +1,11 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -13,7 +15,7 @@ type Captured struct {
 	top  *item
 }
 
-// Capture is the part of a snapshot's Scan for which the writers must stand still. It lists the entries in memory. Of the files
+// Capture is the part of a snapshot's Scan for which the writers must stand still. It lists the entries. Of the files
 // that the cache does not know, it clones the large ones if it can, and reads the others. The caller must call Close.
 //
 // It writes no cache, and so need not sync the file system.
@@ -21,12 +23,14 @@ func Capture(ctx context.Context, dir string, objects *tree.Writer, opts ScanOpt
 	opts.Next = nil
 	s := newScan(ctx, objects, opts)
 	s.clones = newClones(dir, opts)
-	top, err := s.top(dir)
-	if err != nil {
-		s.clones.close()
+	s.listed = paged.NewLog(cmp.Or(opts.TempDir, s.clones.dir), listingMemory)
+	c := &Captured{scan: s}
+	var err error
+	if c.top, err = s.top(dir); err != nil {
+		c.Close()
 		return nil, err
 	}
-	return &Captured{s, top}, nil
+	return c, nil
 }
 
 // Changed is Scanned.Changed.
@@ -41,28 +45,43 @@ func (c *Captured) Finish(ctx context.Context) (Scanned, error) {
 	return c.scan.result(c.top), nil
 }
 
-// Close frees the clones.
-func (c *Captured) Close() { c.scan.clones.close() }
+// Close frees the clones and the list of entries.
+func (c *Captured) Close() {
+	c.scan.clones.close()
+	c.scan.listed.Close()
+}
+
+const (
+	listingMemory = 4 << 20  // bytes of encoded entries that a capture keeps in memory
+	listingPiece  = 32 << 10 // bytes of them that are put aside together
+)
 
 // listing has the entries of a captured directory, in order. The complete ones are encoded, for there may be millions.
 type listing struct {
-	open []openEntry
-	rest []byte // the entries after the last open one
+	pieces []piece
+	rest   []byte // the entries after the last piece
 }
 
-// openEntry is a directory or a cloned file.
-type openEntry struct {
-	before []byte // the entries since the previous open one
-	item   item
+// piece is a directory, a cloned file, or some complete entries.
+type piece struct {
+	open    *item // nil for complete entries
+	encoded int64 // where those are in scan.listed
 }
 
-func (l *listing) add(x *item) {
-	if x.listing == nil && x.clone == nil {
-		l.rest = tree.AppendEntry(l.rest, tree.Snapshot, &x.Entry)
-		return
+func (l *listing) add(x *item, listed *paged.Log) {
+	if x.listing != nil || x.clone != nil {
+		l.putAside(listed)
+		l.pieces = append(l.pieces, piece{open: new(*x)})
+	} else if l.rest = tree.AppendEntry(l.rest, tree.Snapshot, &x.Entry); len(l.rest) > listingPiece {
+		l.putAside(listed)
 	}
-	l.open = append(l.open, openEntry{l.rest, *x})
-	l.rest = nil
+}
+
+func (l *listing) putAside(listed *paged.Log) {
+	if len(l.rest) > 0 {
+		l.pieces = append(l.pieces, piece{encoded: listed.Append(l.rest)})
+		l.rest = nil
+	}
 }
 
 // complete gives an open entry its content.
@@ -76,26 +95,30 @@ func (s *scan) complete(x *item, rel string) (err error) {
 		return err
 	}
 	entries := s.objects.Dir()
-	for _, e := range x.listing.open {
-		if err := addEncoded(entries, e.before); err != nil {
-			return err
+	for _, p := range x.listing.pieces {
+		if p.open == nil {
+			if err := s.addEncoded(entries, p.encoded); err != nil {
+				return err
+			}
+			continue
 		}
-		path := tree.Join(rel, e.item.Name)
-		if err := s.complete(&e.item, path); err != nil {
+		path := tree.Join(rel, p.open.Name)
+		if err := s.complete(p.open, path); err != nil {
 			return tree.At(path, err)
 		}
-		if err := entries.Add(&e.item.Entry, e.item.content); err != nil {
+		if err := entries.Add(&p.open.Entry, p.open.content); err != nil {
 			return err
 		}
-	}
-	if err := addEncoded(entries, x.listing.rest); err != nil {
-		return err
 	}
 	x.Dir, x.content, err = entries.Finish()
 	return err
 }
 
-func addEncoded(to *tree.DirWriter, encoded []byte) error {
+func (s *scan) addEncoded(to *tree.DirWriter, at int64) error {
+	encoded, err := s.listed.At(at)
+	if err != nil {
+		return err
+	}
 	for from := tree.NewDecoder(encoded, tree.Snapshot); from.More(); {
 		e := from.Entry()
 		if from.Failed() {

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/paged"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
@@ -48,6 +49,8 @@ type ScanOptions struct {
 	AnyDevice bool
 	// RoomToClone, unless it is 0, is the free bytes with which a Capture clones files of any size: the disk grows.
 	RoomToClone uint64
+	// TempDir is where a Capture keeps a long list of entries; by default beside the directory.
+	TempDir string
 	// Has reports whether the store still has the content that Known records for a file.
 	Has func(*tree.Entry) bool
 	// Quiet means that no running program can write to the directory. Scan then skips the syncfs which ensures that
@@ -86,8 +89,11 @@ type Scanned struct {
 	Read      uint64      // bytes read from files
 	Unchanged uint64      // files that were not read
 	Changed   uint64      // entries that changed while they were read
-	Skipped   uint64      // sockets and devices
-	Left      []string    // the first of them, for people: "app.sock (a socket)"
+	// AtRest says that no entry has changed since before the scan began. The tree is then the directory as it was at that
+	// moment, even if its writers ran.
+	AtRest  bool
+	Skipped uint64   // sockets and devices
+	Left    []string // the first of them, for people: "app.sock (a socket)"
 }
 
 // Scan converts a directory to the objects of a tree, children before parents.
@@ -139,7 +145,7 @@ func (s *scan) top(dir string) (*item, error) {
 
 func (s *scan) result(top *item) Scanned {
 	return Scanned{Top: &top.Entry, Content: top.content, Cached: top.cached, Read: s.read.Load(), Unchanged: s.unchanged,
-		Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left}
+		AtRest: !s.isRecent.Load() && s.changed.Load() == 0, Changed: s.changed.Load(), Skipped: s.skipped, Left: s.left}
 }
 
 // scan is one call of Scan. Fields that are not atomic belong to the goroutine that goes through the directories.
@@ -155,9 +161,11 @@ type scan struct {
 	skipped   uint64
 	left      []string
 	clones    *clones     // nil unless it is a Capture
+	listed    *paged.Log  // the same: see listing
 	preview   *previewing // nil unless it is PreviewOf
 
 	read, changed atomic.Uint64
+	isRecent      atomic.Bool // some entry has changed after settled
 }
 
 // link is a file with several hard links.
@@ -192,6 +200,12 @@ func (s *scan) change() error {
 	return nil
 }
 
+func (s *scan) noteTime(st *fileStat) {
+	if !st.ctime.Before(s.settled) {
+		s.isRecent.Store(true)
+	}
+}
+
 // leave notes something that the snapshot lacks.
 func (s *scan) leave(what string) {
 	if s.skipped++; len(s.left) < maxLeft {
@@ -208,6 +222,7 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 	if err != nil {
 		return &tree.EntryError{Path: rel, Err: err}
 	}
+	s.noteTime(&before)
 	names, err := s.names(f, rel)
 	if s.salvages(err) {
 		s.leave(fmt.Sprintf("entries of %s (%v)", rel, cause(err)))
@@ -232,6 +247,7 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 		}
 	}
 	if x.listing = d.listing; x.listing != nil {
+		x.listing.putAside(s.listed)
 		return nil
 	}
 	x.Dir, x.content, err = d.entries.Finish()
@@ -334,7 +350,8 @@ func (d *scanDir) look(x *item) error {
 		if x.gone = d.opts.Skip != nil && d.opts.Skip(rel, x.Kind == tree.Dir); x.gone {
 			return nil
 		}
-		if x.gone = d.isOutOfReach(rel, x); x.gone {
+		// A program that has nested directories without end must not cost all other files their snapshot.
+		if x.gone = !d.isPackage && d.opts.Limits.LeavesOut(rel, x.Kind == tree.Dir); x.gone {
 			d.leave(fmt.Sprintf("%.100s... (too deep in its directories)", rel))
 			return nil
 		}
@@ -347,12 +364,6 @@ func (d *scanDir) look(x *item) error {
 		return d.change()
 	}
 	return err
-}
-
-// isOutOfReach reports whether a snapshot must leave an entry out. A program that has nested directories without end
-// must not cost all other files their snapshot.
-func (d *scanDir) isOutOfReach(rel string, x *item) bool {
-	return !d.isPackage && (len(rel) > d.opts.Limits.Path || x.Kind == tree.Dir && d.depth >= d.opts.Limits.Depth)
 }
 
 // isGone reports whether an error means that an entry was just removed or replaced.
@@ -461,6 +472,7 @@ func (d *scanDir) add(x *item) error {
 	if x.gone {
 		return nil
 	}
+	d.noteTime(&x.stat)
 	rel := tree.Join(d.rel, x.Name)
 	if d.preview != nil {
 		return d.preview.add(d.f, rel, x)
@@ -471,7 +483,7 @@ func (d *scanDir) add(x *item) error {
 		}
 	}
 	if d.listing != nil {
-		d.listing.add(x)
+		d.listing.add(x, d.listed)
 		return nil
 	}
 	if content := d.opts.Streamed[rel]; content != nil {

@@ -1,6 +1,9 @@
 package tree
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // Sizes that are part of the format.
 const (
@@ -57,6 +60,11 @@ func (l Limits) Check(t Totals, path string) error {
 		return &EntryError{path, ErrTooManyBytes}
 	}
 	return nil
+}
+
+// LeavesOut reports whether an entry at a path from the root lies too deep for a tree.
+func (l Limits) LeavesOut(path string, isDir bool) bool {
+	return len(path) > l.Path || isDir && len(path) > l.Depth && strings.Count(path, "/") >= l.Depth
 }
 
 // Totals count what is beneath a directory, without the directory itself.

@@ -179,7 +179,7 @@ func (r *Reader) Walk(ctx context.Context, path string, e *Entry, each func(stri
 }
 
 func (r *Reader) walk(ctx context.Context, path string, e *Entry, depth int, each func(string, *Entry) error) error {
-	if depth > r.Snapshots.Depth || len(path) > r.Snapshots.Path {
+	if e.Kind == Dir && depth > r.Snapshots.Depth || len(path) > r.Snapshots.Path {
 		return &EntryError{path, ErrTooDeep}
 	}
 	err := each(path, e)

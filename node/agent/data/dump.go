@@ -28,8 +28,10 @@ type Dumped struct {
 	Snapshot state.Snapshot // not in the catalogue yet
 	Fresh    uint64         // bytes that the store did not have
 	Live     bool           // the state may have changed meanwhile: this is a warm copy, not a snapshot
-	Left     []string       // what of the state is in no snapshot, for people
-	Damage   string         // why nothing or only the raw files were saved, for people
+	// Unchanged says that a warm copy needs no pause: nothing was written during it, and the newest snapshot has the same data.
+	Unchanged bool
+	Left      []string // what of the state is in no snapshot, for people
+	Damage    string   // why nothing or only the raw files were saved, for people
 }
 
 // DumpError is a failure of a module's Dump, as opposed to one of the store.
@@ -156,6 +158,8 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, use
 		return Dumped{}, err
 	}
 	out.Live, out.Snapshot.Remote = live, to.remote
+	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
+	out.Unchanged = info.AtRest && newest.ID == out.Snapshot.ID && newest.Remote == to.remote
 	return d.deliver(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
 }
 

@@ -1,0 +1,34 @@
+package budget
+
+import (
+	"testing"
+	"time"
+)
+
+func TestObstacle(t *testing.T) {
+	t.Parallel()
+	large := func(f Forecast) Forecast {
+		f.Bytes = 1 << 30
+		return f
+	}
+	allowances := []Allowance{BeforeOtherChange(), BeforeNewProgram(), DefaultCopy(), RequiredSnapshot()}
+	for name, c := range map[string]struct {
+		forecast Forecast
+		want     [4]Obstacle
+	}{
+		"large and quiet":            {forecast: large(Forecast{Walk: time.Second / 2})},
+		"small on a stalled machine": {forecast: Forecast{Bytes: 1 << 20, Walk: time.Minute, Copy: time.Hour}},
+		"few files seen, slowly":     {Forecast{Partial: true, Copy: time.Minute}, [4]Obstacle{LongDelay}},
+		"a busy file":                {large(Forecast{Walk: time.Second / 2, BusyRead: time.Second}), [4]Obstacle{LongPause}},
+		"just too busy":              {large(Forecast{BusyRead: 25 * time.Second}), [4]Obstacle{LongPause, LongPause, LongPause}},
+		"far too busy":               {large(Forecast{BusyRead: time.Minute}), [4]Obstacle{LongPause, LongPause, LongPause, LongPause}},
+		"a long first copy":          {large(Forecast{Copy: time.Hour}), [4]Obstacle{LongDelay, LongDelay}},
+		"no room":                    {Forecast{Lack: 1}, [4]Obstacle{NoRoom, NoRoom, NoRoom}},
+	} {
+		for i, allowed := range allowances {
+			if got := allowed.Obstacle(c.forecast); got != c.want[i] {
+				t.Errorf("%s with %+v: obstacle %d, want %d", name, allowed, got, c.want[i])
+			}
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package plan_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func photoProject(title, policy string) string {
+	return fmt.Sprintf(`service "photos" {
+  type = "volume"
+  state { %s }
+}
+service "app" {
+  type  = "image"
+  image = "app"
+  run { env = { TITLE = %q } }
+  volume "data" {
+    from = "photos"
+    path = "/data"
+  }
+}`, policy, title)
+}
+
+func TestSnapshotBeforeUpdateIsForecast(t *testing.T) {
+	t.Parallel()
+	busy := budget.Forecast{Bytes: 5 << 30, BusyBytes: 5 << 30, BusyRead: 5 * time.Second}
+	full := budget.Forecast{Bytes: 5 << 30, Growth: 5 << 30, Lack: 1 << 30}
+	for name, c := range map[string]struct {
+		image, policy string
+		forecast      budget.Forecast
+		want          string
+	}{
+		"a setting, little data": {"one", "", budget.Forecast{}, ""},
+		"a setting, a busy file": {"one", "", busy, "photos gets no snapshot before this update: its programs would be paused for about 5s, to read 5.0 GiB of files that they are writing. It has no snapshot at all"},
+		"an image, a busy file":  {"two", "", busy, "photos gets a snapshot before this update. That takes about 5s, and pauses its programs for about 5s"},
+		"an image, no room":      {"two", "", full, "cannot go back if the new version changes them: it would take 5.0 GiB, which is 1.0 GiB more than the disk can spare"},
+		"required, a busy file":  {"one", "at_upgrade = true", busy, "photos gets a snapshot"},
+		"required, no room":      {"one", "at_upgrade = true", full, "this update will probably fail"},
+		"turned off":             {"two", "at_upgrade = false", full, ""},
+	} {
+		cluster := modeltest.NewCluster(t, 1)
+		cluster.Upgrade()
+		cluster.Image = "one"
+		cluster.Run(photoProject("first", ""))
+		cluster.Image = c.image
+		then, stores := cluster.Plan(photoProject("second", c.policy)).StoresBeforeUpdate(cluster.S, plan.Draft{Kind: state.KindDeploy})
+		got := ""
+		for _, store := range stores {
+			got += plan.DescribeForecast(then, store.InstanceSpec, c.forecast)
+		}
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+func TestOnlyAnOptionalSnapshotMayBeSkipped(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		policy, node string
+		want         state.Code
+	}{
+		"by default": {"", "n1", state.OK},
+		"at_upgrade": {"at_upgrade = true", "n1", state.ErrGate},
+		"a move":     {"", "n2", state.ErrGate},
+	} {
+		cluster := modeltest.NewCluster(t, 2)
+		cluster.Upgrade()
+		cluster.Run(modeltest.Service("db", "state {}") + modeltest.Pin(`db = ["n1"]`))
+		old := cluster.Instance("db")
+		changed := strings.Replace(modeltest.Service("db", "state {\n"+c.policy+"\n}"), `["run"]`, `["run", "anew"]`, 1)
+		cluster.Deploy(changed + modeltest.Pin(fmt.Sprintf("db = [%q]", c.node)))
+		cluster.Advance(cluster.Instance("db"))
+		cluster.Claim(cluster.S.Instances.At(old.Key), state.Saving)
+		old = cluster.S.Instances.At(old.Key)
+		report := state.Report{Instance: old.Key, Phase: state.Saved, Claim: old.Claim, Unsaved: true}
+		verdict := cluster.Apply(state.Reports{Node: old.Node, Epoch: cluster.S.Nodes.At(old.Node).Epoch, Items: []state.Report{report}})[0].Verdicts[0]
+		cluster.Settle()
+		if skipped := len(cluster.SnapshotsOf("db")) == 0; verdict.Code != c.want || skipped != (c.want == state.OK) || cluster.Instance("db").Phase != state.Active {
+			t.Errorf("%s: %+v, with the snapshots %v", name, verdict, cluster.SnapshotsOf("db"))
+		}
+	}
+}
+
+func TestOptionalSnapshotGivesWayOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		optional bool
+		free     string
+		goes     bool
+	}{{true, "1000", true}, {true, "50000000000", false}, {false, "1000", false}} {
+		cluster := modeltest.NewCluster(t, 1)
+		cluster.Upgrade()
+		cluster.Run(modeltest.Service("db", "state {}"))
+		snap := cluster.AddSnapshot("db", state.Snapshot{ID: "before", Size: 30e9, Before: 1, Optional: c.optional})
+		cluster.Announce(state.AttrDisk, "100000000000", "n1")
+		cluster.Announce(state.AttrDiskFree, c.free, "n1")
+		cluster.Decide()
+		surplus := plan.Surplus(cluster.S, "default", func(string) state.StatePolicy { return cluster.S.Policy("default", "db") })
+		cluster.Must(state.DropSnapshots{Keys: surplus})
+		if cluster.S.Snapshots.Has(snap.Key()) == c.goes {
+			t.Errorf("%+v: the surplus is %v", c, surplus)
+		}
+	}
+}
