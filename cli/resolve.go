@@ -20,7 +20,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 		Short: "Unpack a snapshot into a new directory, and print its path",
 		Long: "Unpack a snapshot (the newest, or the one with that number) into a new directory, to look at the files with other tools. The\n" +
 			"directory is DIRECTORY, or SERVICE-GENERATION in the current one. The service itself does not change. Files get the modes\n" +
-			"and times of the snapshot, and also the owners if you are root.",
+			"and times of the snapshot, and also the owners if you are root. Set-id bits of files and ACLs are left out.",
 		Example:           "  isonomia snapshots resolve staff@12\n  grep -r smith \"$(isonomia snapshots resolve staff /tmp/staff)\"",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -8,6 +8,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+// skippedSnapshot follows the name of a store in the warnings of plan.DescribeSkippedSnapshot.
+const skippedSnapshot = " gets no snapshot before this update"
+
 func isStillStarting(in api.Instance) bool {
 	return in.Phase == api.PhaseStarting || in.StartIncomplete
 }
@@ -24,7 +27,11 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 		}
 		if told[in.Service] = true; !w.warned[key] {
 			w.warned[key] = true
-			lines = append(lines, w.hinted(fmt.Sprintf("%s %s on %s: %s. See isonomia logs %[2]s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning))))
+			see := "logs " + oneLine(in.Service)
+			if strings.Contains(in.StartWarning, skippedSnapshot) {
+				see = "snapshots"
+			}
+			lines = append(lines, w.hinted(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
 		}
 	}
 	return lines
@@ -32,9 +39,8 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 
 // withoutPlanned removes from an instance's warnings each skipped snapshot that the plan has announced. Their figures may differ.
 func withoutPlanned(warnings string, planned []string) string {
-	const skipped = " gets no snapshot before this update"
 	return strings.Join(slices.DeleteFunc(strings.Split(warnings, "; "), func(warning string) bool {
-		store, _, isSkip := strings.Cut(warning, skipped)
-		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skipped) })
+		store, _, isSkip := strings.Cut(warning, skippedSnapshot)
+		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skippedSnapshot) })
 	}), "; ")
 }

@@ -26,7 +26,7 @@ func TestPreviewFindsWhatACaptureWouldRead(t *testing.T) {
 		p, err := s.PreviewState(ctxb, dir, StateOptions{}, 100, time.Now().Add(time.Hour))
 		var sampled int64
 		p.Uncloned.Sample(func(r io.Reader) { sampled, _ = io.Copy(io.Discard, r) })
-		if err != nil || p.Partial || p.Entries != 3 || p.Changed.Files != 1 || p.Uncloned.Bytes != 2<<20+4 || p.Busy.Files != c.busy || sampled != 2<<20+4 {
+		if err != nil || p.Partial || p.Entries != 3 || p.Changed.Files != 1 || p.Grown != 4 || p.Uncloned.Bytes != 2<<20+4 || p.Busy.Files != c.busy || sampled != 2<<20+4 {
 			t.Errorf("after %v: %+v, with a sample of %d bytes: %v", c.age, p, sampled, err)
 		}
 	}

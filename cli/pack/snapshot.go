@@ -13,17 +13,19 @@ import (
 	"strings"
 )
 
-// holeSize is the unit in which snapshots have holes.
-const holeSize = 64 << 10
+const (
+	holeSize = 4 << 10 // the usual block of a file system
+	readSize = 256 << 10
+)
 
 // Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
-// These are the operator's own data, so it has no limits, and takes named pipes and holes too.
+// These are the operator's own data, so it has no limits, and takes named pipes and holes too. Files get no set-id bits and no ACLs.
 func Snapshot(r io.Reader, dir string) error {
 	top, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, holeSize)}
+	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readSize)}
 	defer func() {
 		for _, d := range u.way {
 			_ = d.Close() // nothing is written through it
@@ -89,6 +91,7 @@ func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 	case tar.TypeDir:
 		e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
 		u.dirs = append(u.dirs, e)
+		defer setAttributes(dir, name, h.PAXRecords)
 		return dir.MkdirAll(name, 0o700)
 	case tar.TypeLink:
 		return u.way[0].Link(clean(h.Linkname), e.name)
@@ -105,6 +108,7 @@ func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 		if err := u.write(dir, name, content); err != nil {
 			return err
 		}
+		setAttributes(dir, name, h.PAXRecords)
 	default:
 		return fmt.Errorf("no snapshot has an entry of the tar type %q", h.Typeflag)
 	}
@@ -143,24 +147,40 @@ func (u *snapshotUnpacker) write(dir *os.Root, name string, content io.Reader) (
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	var size int64
-	for endsInHole := false; ; {
+	var size, written int64
+	for {
 		n, err := fill(u.block, content)
 		switch {
 		case err != nil:
 			return err
-		case n == 0 && endsInHole:
+		case n == 0 && written < size:
 			return f.Truncate(size)
 		case n == 0:
 			return nil
 		}
-		if endsInHole = bytes.Equal(u.block[:n], zeros[:]); !endsInHole {
-			if _, err := f.WriteAt(u.block[:n], size); err != nil {
+		for at := 0; at < n; {
+			length := dataLength(u.block[at:n])
+			if _, err := f.WriteAt(u.block[at:at+length], size+int64(at)); err != nil {
 				return err
 			}
+			if length > 0 {
+				written = size + int64(at+length)
+			}
+			at += length + holeSize
 		}
 		size += int64(n)
 	}
+}
+
+// dataLength returns the bytes before the first whole block of zeros.
+func dataLength(b []byte) (n int) {
+	for block := range slices.Chunk(b, holeSize) {
+		if bytes.Equal(block, zeros[:]) {
+			break
+		}
+		n += len(block)
+	}
+	return n
 }
 
 // fill reads until b is full or r has ended. Unlike io.ReadFull, it tells the end of a file from an archive that was cut.

@@ -57,7 +57,7 @@ func endangeredBy(s *state.State, r state.InstanceSpec) (stores []state.Instance
 }
 
 // StoresBeforeUpdate returns the State after a plan, and the running instances whose data get an automatic snapshot first. It
-// leaves out those that move or go back to a snapshot, and archives, which need no pause.
+// leaves out those that move, and archives, which need no pause.
 func (p Plan) StoresBeforeUpdate(s *state.State, d Draft) (then *state.State, running []state.Instance) {
 	hasData := func(r state.Instance) bool { return r.Managed }
 	if len(p.Added) == 0 || !slices.ContainsFunc(s.SystemInstances(p.System), hasData) {
@@ -81,14 +81,17 @@ func savedBeforeUpdate(s *state.State, system string) (running []state.Instance)
 	}
 	for _, r := range s.SystemInstances(system) {
 		held := s.Custody.At(r.CustodyKey())
-		staysAsItIs := held.Node == r.Node && !s.Nodes.At(r.Node).Down && held.Wanted == "" && held.Next == "" && !state.MustMove(s, r.InstanceSpec)
-		wantsOne := !s.Policy(system, r.Service).NotAtUpgrade && !types.Of(r.Spec.Type).Archives
-		if endangered[r.CustodyKey()] && r.Managed && r.Phase == state.Active && staysAsItIs && wantsOne {
+		staysHere := held.Node == r.Node && !s.Nodes.At(r.Node).Down && !state.MustMove(s, r.InstanceSpec)
+		wantsOne := (!s.Policy(system, r.Service).NotAtUpgrade || isSavedStopped(held)) && !types.Of(r.Spec.Type).Archives
+		if endangered[r.CustodyKey()] && r.Managed && r.Phase == state.Active && staysHere && wantsOne {
 			running = append(running, r)
 		}
 	}
 	return running
 }
+
+// isSavedStopped reports whether data are about to be replaced or migrated. Their service is then stopped for as long as their snapshot takes.
+func isSavedStopped(held state.Custody) bool { return held.Wanted != "" || held.Next != "" }
 
 // Less than this is not worth a line in a plan.
 const (
@@ -102,6 +105,8 @@ func DescribeForecast(s *state.State, store state.InstanceSpec, f budget.Forecas
 	obstacle := allowed.Obstacle(f)
 	if f.Lack > 0 {
 		obstacle = budget.NoRoom
+	} else if isSavedStopped(s.Custody.At(store.CustodyKey())) {
+		return ""
 	}
 	switch why := DescribeObstacle(obstacle, f); {
 	case why != "" && allowed.Required:

@@ -61,6 +61,21 @@ func TestSnapshotBeforeUpdateIsForecast(t *testing.T) {
 	}
 }
 
+func TestRestoreWithoutRoomIsForecast(t *testing.T) {
+	t.Parallel()
+	cluster := modeltest.NewCluster(t, 1)
+	cluster.Upgrade()
+	cluster.Run(modeltest.Service("db", "state {}"))
+	db := cluster.Instance("db").InstanceSpec
+	held := cluster.S.Custody.At(db.CustodyKey())
+	held.Wanted = "older"
+	cluster.S.Custody = cluster.S.Custody.Set(db.CustodyKey(), held)
+	slow, full := budget.Forecast{Bytes: 1 << 40, BusyRead: time.Hour}, budget.Forecast{Growth: 2 << 30, Lack: 1 << 30}
+	if ofSlow, ofFull := plan.DescribeForecast(cluster.S, db, slow), plan.DescribeForecast(cluster.S, db, full); ofSlow != "" || !strings.Contains(ofFull, "will probably fail") {
+		t.Errorf("got %q and %q", ofSlow, ofFull)
+	}
+}
+
 func TestOnlyAnOptionalSnapshotMayBeSkipped(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

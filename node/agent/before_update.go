@@ -47,6 +47,9 @@ func isOverBudget(err error) bool { return errors.As(err, new(forecast.Refusal))
 // saveBeforeUpdate calls save for a store that the new instance r endangers. Unless that snapshot is required, its failure
 // becomes a warning of r.
 func (a *Agent) saveBeforeUpdate(ctx context.Context, s *state.State, r, store state.InstanceSpec, save func() error) error {
+	key := startWarning{r.Key, aboutPreparation}
+	a.instances.warnings.Store(key, preparation{"it waits for a snapshot of " + store.Service, time.Now()})
+	defer a.instances.warnings.Delete(key)
 	err := save()
 	if state.RequiresSnapshot(s, store) {
 		return err
@@ -65,6 +68,8 @@ func (a *Agent) warnOfNoSnapshot(s *state.State, r, store state.InstanceSpec, wh
 	reason := why.Error()
 	if refusal, ok := errors.AsType[forecast.Refusal](why); ok {
 		reason = refusal.Reason
+	} else if disk.IsFull(why) {
+		reason = "it does not fit on the disk"
 	}
 	reason = strings.ReplaceAll(reason, "; ", ", ") // a semicolon parts the warnings of an instance
 	text := plan.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))

@@ -17,19 +17,35 @@ type startWarning struct{ instance, about string }
 
 // What warnings are about.
 const (
-	aboutWaiting  = "its check"
-	aboutPorts    = "its ports"
-	aboutProgress = "its progress"
+	aboutWaiting     = "its check"
+	aboutPorts       = "its ports"
+	aboutProgress    = "its progress"
+	aboutPreparation = "its preparation"
 )
 
 // liveWarning returns the text of a warning about a running program; "" once it no longer holds.
 type liveWarning func(pid int) string
+
+// preparation is what an instance that has not started waits for. It is no warning, and is told only once it takes long.
+type preparation struct {
+	text  string
+	since time.Time
+}
+
+const slowPreparation = 2 * time.Second
 
 // tellWarnings adds the warnings to the observations, and forgets those that are over.
 func (i *instances) tellWarnings(s *state.State, all map[string]Observation) {
 	for k, warning := range i.warnings.Range {
 		key := k.(startWarning)
 		ob, observed := all[key.instance]
+		if waits, isPreparation := warning.(preparation); isPreparation {
+			if time.Since(waits.since) > slowPreparation {
+				ob.Trouble = waits.text
+				all[key.instance] = ob
+			}
+			continue
+		}
 		text, _ := warning.(string)
 		live, isLive := warning.(liveWarning)
 		if isLive && ob.Running {

@@ -24,9 +24,11 @@ const (
 
 // Preview is what a snapshot of a directory would have to read.
 type Preview struct {
-	Entries, Bytes uint64        // holes do not count
-	Partial        bool          // the walk was ended early
-	Walk           time.Duration // that it took
+	Entries, Bytes uint64 // holes do not count
+	// Grown is by how many bytes the changed files exceed their size in the cache. The rest may replace chunks one by one.
+	Grown   uint64
+	Partial bool          // the walk was ended early
+	Walk    time.Duration // that it took
 	// Changed are the files that the cache does not know as they are. Uncloned are those of them that a Capture
 	// would read. Busy are those of Uncloned that are being written.
 	Changed, Uncloned, Busy Workload
@@ -91,6 +93,11 @@ func (p *previewing) add(dir *os.File, rel string, x *item) error {
 		return nil
 	}
 	p.Changed.add(rel, &x.stat)
+	grown := min(x.stat.size, x.stat.allocated)
+	if x.earlier != nil {
+		grown -= min(x.earlier.Entry.Size, grown)
+	}
+	p.Grown += grown
 	if p.clones.wouldClone(dir, &x.stat) {
 		return nil
 	}

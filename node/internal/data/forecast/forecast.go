@@ -127,7 +127,7 @@ func (c *Forecaster) BeforeCopy(ctx context.Context, s *state.State, t data.Targ
 		return budget.Forecast{}, err
 	}
 	changed := measure(&p.Changed, c.states.StoredSize)
-	added := max(int64(p.Changed.Bytes)-max(held.Size-int64(p.Bytes-p.Changed.Bytes), 0), 0) // the rest may replace chunks one by one
+	added := int64(p.Grown)
 	f := budget.Forecast{
 		Entries: int64(p.Entries), Bytes: int64(p.Bytes), Partial: p.Partial,
 		Walk:      l.correct(min(p.Walk, time.Duration(p.Entries)*perEntry)), // this walk may have waited for the disk
