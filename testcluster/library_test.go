@@ -162,7 +162,7 @@ func (l *library) step(name string, work func() Result) time.Duration {
 
 // watchAnswers asks twenty times a second, until stop returns the longest time without an answer.
 func (l *library) watchAnswers() (stop func() time.Duration) {
-	client := l.c.Node(1).HTTP(time.Minute)
+	client := l.c.Node(1).HTTP(3 * time.Second)
 	ask := func() bool {
 		answer, err := client.Get(fmt.Sprintf("http://%s:8080/", l.c.Node(0).Address()))
 		return err == nil && answer.Body.Close() == nil && answer.StatusCode == 200

@@ -107,6 +107,8 @@ func DescribeForecast(s *state.State, store state.InstanceSpec, f budget.Forecas
 		obstacle = budget.NoRoom
 	} else if isSavedStopped(s.Custody.At(store.CustodyKey())) {
 		return ""
+	} else if allowed.Required && state.MustSave(s, s.Instances.At(store.Key)) {
+		obstacle = budget.NoObstacle // its program is stopped, and only a freeze has a limit
 	}
 	switch why := DescribeObstacle(obstacle, f); {
 	case why != "" && allowed.Required:

@@ -190,7 +190,9 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		return nil // it cannot be copied while it runs, and is not stopped
 	}
 	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
-		a.warmBeforeStop(ctx, s, old, generation)
+		if err := a.warmBeforeStop(ctx, s, old, generation); err != nil {
+			a.cfg.Log.Info("no copy ahead of an upgrade", "service", r.Service, "err", err) // the pause is longer, or the stop takes no snapshot
+		}
 		return nil
 	}
 	return a.takeAhead(ctx, of, prepared)

@@ -176,8 +176,12 @@ func (a *Agent) forecastPause(ctx context.Context, s *state.State, r state.Insta
 }
 
 // warmBeforeStop prepares the snapshot that a running instance gets when it stops for an update.
-func (a *Agent) warmBeforeStop(ctx context.Context, s *state.State, old state.Instance, generation uint64) {
-	err := a.withinAllowance(ctx, s, old, generation, func(ctx context.Context) error {
+func (a *Agent) warmBeforeStop(ctx context.Context, s *state.State, old state.Instance, generation uint64) (err error) {
+	if state.RequiresSnapshot(s, old.InstanceSpec) { // that stop lasts as long as it must
+		_, err = a.instances.dump(ctx, s, old, data.Running)
+		return err
+	}
+	return a.withinAllowance(ctx, s, old, generation, func(ctx context.Context) error {
 		_, f, err := a.warmCopy(ctx, s, old, false)
 		if err != nil {
 			return err
@@ -186,9 +190,6 @@ func (a *Agent) warmBeforeStop(ctx context.Context, s *state.State, old state.In
 		a.updateSnapshots.Store(old.CustodyKey(), updateSnapshot{generation: generation, forecast: f})
 		return forecast.Judge(plan.AllowanceBeforeUpdate(s, old.InstanceSpec), f)
 	})
-	if err != nil { // without a refusal, the pause is only longer
-		a.cfg.Log.Info("no copy ahead of an upgrade", "service", old.Service, "err", err)
-	}
 }
 
 // dumpBeforeUpdate takes the optional snapshot of an instance that has stopped for an update. If it returns no

@@ -14,6 +14,8 @@ const (
 	leastSampled = 4 << 20
 	// leastTimed is the size of a sample below which its time says more about the scheduler than about the disk.
 	leastTimed = 1 << 20
+	// longestSampling bounds the reading of samples on a slow disk.
+	longestSampling = 500 * time.Millisecond
 
 	assumedReadRate = 500 << 20 // bytes a second
 	timePerFile     = 30 * time.Microsecond
@@ -31,8 +33,12 @@ func measure(files *directory.Workload, storedSize func([]byte) int) cost {
 	var plain, stored int
 	if files.Bytes >= leastSampled {
 		chunk := make([]byte, tree.AvgChunk)
+		deadline := time.Now().Add(longestSampling)
 		files.Sample(func(r io.Reader) {
 			began := time.Now()
+			if began.After(deadline) {
+				return
+			}
 			size := 0
 			for n, _ := r.Read(chunk); n > 0; n, _ = r.Read(chunk) {
 				tree.PlainName(chunk[:n])
@@ -40,9 +46,11 @@ func measure(files *directory.Workload, storedSize func([]byte) int) cost {
 					plain += n
 					stored += storedSize(chunk[:n])
 				}
-				size += n
+				if size += n; time.Now().After(deadline) {
+					break
+				}
 			}
-			if took := time.Since(began); size >= leastTimed && took > 0 {
+			if took := time.Since(began); size >= leastTimed && took > 0 || size > 0 && took > longestSampling/2 {
 				rates = append(rates, float64(size)/took.Seconds())
 			}
 		})
