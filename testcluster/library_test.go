@@ -22,14 +22,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// libraryImage serves a page, and overwrites a block of /data/database ten times a second unless /data/rest exists.
+// libraryImage serves a page, and overwrites the first block of /data/database and another ten times a second unless /data/rest exists.
 const libraryImage = `mkdir -p "$0/root/bin" "$0/root/www"; cd "$0"; cp /bin/busybox root/bin; echo "$1" > root/www/index.html
 cp --parents -L $(ldd /bin/busybox 2>/dev/null | grep -o '/lib[^ ]*') root 2>/dev/null || true
 cat > root/start <<'END'
 trap exit TERM
 busybox httpd -p 80 -h /www
 while busybox usleep 100000; do
-  [ -e /data/rest ] || busybox dd if=/dev/urandom of=/data/database bs=4096 count=1 seek=$((RANDOM % 10000)) conv=notrunc 2>/dev/null
+  [ -e /data/rest ] || for block in 0 $((RANDOM % 10000)); do
+    busybox dd if=/dev/urandom of=/data/database bs=4096 count=1 seek=$block conv=notrunc 2>/dev/null
+  done
 done
 END
 tar -C root -cf layer.tar .
@@ -96,7 +98,11 @@ func TestLibraryOnASmallNode(t *testing.T) {
 		Await(t, "the start on n2", 15*time.Minute, func() error { return l.cli("exec", "app", "--", "/bin/busybox", "true").Failure() })
 		return r
 	})
-	t.Log(l.cli("events").Stdout)
+	events := l.cli("events").Stdout
+	t.Log(events)
+	if everything := fmt.Sprintf("of which %d were written", (libraryFiles*4000+libraryDatabase)*percent/100); strings.Contains(events, everything) {
+		t.Error("the move had no warm copy")
+	}
 	l.step("fetch", func() Result {
 		to := filepath.Join(t.TempDir(), "fetched")
 		r := l.run("backup", "fetch", "volume-data", to, "--system", l.system, "--from", filepath.Join(c.bin, "remote"), "--recovery-key-file", key)

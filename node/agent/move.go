@@ -112,6 +112,12 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%s is not active here", of[1])
 	}
 	d, err := a.instances.dump(ctx, s, r, data.Running)
+	if err == nil && d.Live && d.Snapshot.Remote != "" {
+		var t data.Target
+		if t, err = a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim)); err == nil {
+			d, err = a.cfg.States.CompleteWarmCopy(ctx, s, t, d)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -171,6 +171,34 @@ func (d *Store) deliver(ctx context.Context, out Dumped, next warmCopy) (Dumped,
 	return out, nil
 }
 
+// CompleteWarmCopy makes the warm copy that Dump has just sent to a remote readable for another node. It lacks the chunks that
+// changed before their upload, so the files that had those are read again, and their new chunks are stored.
+func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, sent Dumped) (Dumped, error) {
+	defer d.stages.Lock(string(t.dumps()))()
+	component := t.Spec.CustodyKey()
+	warm, _ := d.warmCopyOf(component)
+	if warm.outline == nil {
+		return sent, nil
+	}
+	from, err := d.sourceOf(ctx, s, t, Running)
+	if err != nil {
+		return sent, err
+	}
+	defer d.release(from)
+	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCache(), Key: warm.key, Over: warm.outline})
+	if err != nil {
+		return sent, err
+	}
+	defer d.cfg.Objects.Settle(info.Root)
+	sent.Snapshot.ID = info.Root.String()
+	more, err := d.remotes.Deposit(ctx, sent.Snapshot, false)
+	if err != nil {
+		return sent, RemoteError{err}
+	}
+	sent.Fresh += uint64(more)
+	return sent, nil
+}
+
 // Record calls add for a snapshot once that is whole at its holder. Afterwards only State keeps it in the store.
 func (d *Store) Record(ctx context.Context, snap state.Snapshot, add func() error) error {
 	if _, unsent := d.unsent.LoadAndDelete(snap.ID); unsent && snap.Remote != "" {
