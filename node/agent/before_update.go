@@ -42,7 +42,9 @@ func (a *Agent) updateSnapshotOf(component string, generation uint64) updateSnap
 }
 
 // isOverBudget reports whether another try of a snapshot would only cost as much again.
-func isOverBudget(err error) bool { return errors.As(err, new(forecast.Refusal)) || disk.IsFull(err) }
+func isOverBudget(err error) bool {
+	return errors.As(err, new(forecast.Refusal)) || disk.IsFull(err)
+}
 
 // saveBeforeUpdate calls save for a store that the new instance r endangers. Unless that snapshot is required, its failure
 // becomes a warning of r.
@@ -54,7 +56,8 @@ func (a *Agent) saveBeforeUpdate(ctx context.Context, s *state.State, r, store s
 	if state.RequiresSnapshot(s, store) {
 		return err
 	}
-	for try := 1; err != nil && try < optionalTries && !isOverBudget(err) && ctx.Err() == nil; try++ {
+	mayPass := func() bool { return err != nil && !isOverBudget(err) && !errors.Is(err, context.DeadlineExceeded) }
+	for try := 1; try < optionalTries && mayPass() && ctx.Err() == nil; try++ {
 		wait.For(ctx, stopRetry)
 		err = save()
 	}

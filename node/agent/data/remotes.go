@@ -125,7 +125,8 @@ func (d *Store) growth(ctx context.Context, s *state.State, component string, sp
 		return 0
 	}
 	stored, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return slices.Contains(x.Holders, d.cfg.Node) })
-	if last, _ := s.NewestSnapshot(component, nil); last.Remote != "" && !space.Disk().Admits(last.Size-stored.Size) {
+	last, _ := s.NewestSnapshot(component, nil)
+	if mayStillBeAsLarge := last.Size <= space.Size-space.Free; last.Remote != "" && mayStillBeAsLarge && !space.Disk().Admits(last.Size-stored.Size) {
 		return last.Size - stored.Size // no need to walk the files. If they have shrunk, the snapshot after this one knows
 	}
 	return disk.Used(ctx, dir) - stored.Size
