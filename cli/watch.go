@@ -136,7 +136,7 @@ type tracker struct {
 }
 
 // observe returns a line for each instance whose phase changed. In the first status it skips instances that are active,
-// sleeping, done or stopped. It always skips planned and prepared ones.
+// sleeping, done or stopped. It skips planned and prepared ones, unless they begin to wait for a snapshot.
 func (t *tracker) observe(s api.Status, p painter) []string {
 	var lines []string
 	first, rows := t.rows == nil, make(map[string]api.Instance, len(s.Instances))
@@ -148,7 +148,8 @@ func (t *tracker) observe(s api.Status, p painter) []string {
 		before, known := t.rows[key]
 		changed := before.Phase != in.Phase || before.Attempts != in.Attempts
 		quiet := t.brief && underWay(in) || in.Phase == api.PhasePlanned || in.Phase == api.PhasePrepared || first && (in.Phase == api.PhaseActive || in.Phase == api.PhaseSleeping || in.Phase == api.PhaseDone || in.Phase == api.PhaseStopped)
-		if (!known || changed) && !quiet {
+		beginsToWait := in.Phase == api.PhasePlanned && in.Reason != before.Reason && strings.HasPrefix(in.Reason, waitsForSnapshot)
+		if (!known || changed) && !quiet || beginsToWait {
 			lines = append(lines, phaseLine(in, p))
 		}
 	}

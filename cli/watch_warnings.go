@@ -11,6 +11,9 @@ import (
 // skippedSnapshot follows the name of a store in the warnings of plan.DescribeSkippedSnapshot.
 const skippedSnapshot = " gets no snapshot before this update"
 
+// waitsForSnapshot begins the reason of an instance whose snapshot before an update takes long.
+const waitsForSnapshot = "it waits for a snapshot of "
+
 func isStillStarting(in api.Instance) bool {
 	return in.Phase == api.PhaseStarting || in.StartIncomplete
 }
