@@ -84,8 +84,7 @@ func firstCopyDue(s *state.State, r state.Instance) (due time.Time, ok bool) {
 		return due, false
 	}
 	_, hasOne := s.NewestOwn(r.CustodyKey(), anySnapshot)
-	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	return r.At.Add(firstCopyAfter), !hasOne && in.Outcome != state.Running
+	return r.At.Add(firstCopyAfter), !hasOne && !isDeploying(s, r.System)
 }
 
 func anySnapshot(state.Snapshot) bool { return true }

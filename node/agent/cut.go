@@ -79,7 +79,8 @@ func (a *Agent) cutHere(ctx context.Context, s *state.State, q rpc.CutRequest, m
 			r.Service = q.Service
 			all[part.Key] = cutOutcome{err: a.changing(r)}
 		case r.Node == a.cfg.Node:
-			c.stores = append(c.stores, &cutStore{part: part, instance: r, why: whyCut(s, q, part), allowed: allowanceIn(s, q, part)})
+			why := whyCut(s, q, part)
+			c.stores = append(c.stores, &cutStore{part: part, instance: r, why: why, allowed: allowanceIn(s, q, r, why)})
 		}
 	}
 	slices.SortFunc(c.stores, func(x, y *cutStore) int { return cmp.Compare(x.part.Key, y.part.Key) })

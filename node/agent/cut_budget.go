@@ -19,11 +19,11 @@ import (
 const forecastLasts = 5 * time.Second
 
 // allowanceIn returns what the snapshot of one store may cost.
-func allowanceIn(s *state.State, q rpc.CutRequest, part plan.CutPart) budget.Allowance {
+func allowanceIn(s *state.State, q rpc.CutRequest, r state.Instance, why string) budget.Allowance {
 	switch {
 	case q.Before > 0:
-		return plan.AllowanceBeforeUpdate(s, s.Instances.At(part.Key).InstanceSpec)
-	case whyCut(s, q, part) == plan.WhySecondCopy:
+		return plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
+	case why == plan.WhySecondCopy:
 		return budget.DefaultCopy()
 	}
 	return budget.RequiredSnapshot()

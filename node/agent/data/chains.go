@@ -72,11 +72,13 @@ func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Targe
 		if info, end, err = copyServer(ctx, draft, server, after); err != nil {
 			return Dumped{}, err
 		}
-		if wal, missing := server.WAL(unreached.FirstWAL, unreached.LastWAL, end); unreached.Chain != "" && missing == nil {
-			if info, err = draft.AddTar(ctx, wal); err != nil {
-				return Dumped{}, err
+		if unreached.Chain != "" {
+			if wal, missing := server.WAL(unreached.FirstWAL, unreached.LastWAL, end); missing == nil {
+				if info, err = draft.AddTar(ctx, wal); err != nil {
+					return Dumped{}, err
+				}
+				bridges = unreached.Chain
 			}
-			bridges = unreached.Chain
 		}
 		defer d.stages.Lock(string(t.Stage))()
 		return d.describe(ctx, s, t, activate.Payload{Facts: server.Facts(), Server: server.Version(), Schema: after.Lineage}, info, key, "")
