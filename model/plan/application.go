@@ -6,15 +6,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// composeModel is the one file of a model that was translated from a Compose project.
-const composeModel = "compose.hcl"
-
-// IsComposeProject reports whether a model was translated from a Compose project.
-func IsComposeProject(source state.Source) bool {
-	_, is := source.Files[composeModel]
-	return is
-}
-
 // ApplicationOf returns the deployed services whose data must agree with those of a service, itself too, sorted. An application
 // is a Compose project, or the services of a model that dependencies join.
 func ApplicationOf(s *state.State, system, service string) []string {

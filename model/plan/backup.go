@@ -117,6 +117,8 @@ func SetupDigest(s *state.State) string {
 	fmt.Fprintln(h, KeyHolders(s.Cluster), len(s.Cluster.Recovery.Signer))
 	for name, sys := range s.Systems.Refs("") {
 		fmt.Fprintln(h, name, sys.Generation, sys.Settled)
+		newest, _ := s.Intent(name, sys.Intent)
+		h.Write(newest.Source.Project) // it can change without a generation
 	}
 	for key, secret := range s.Secrets.Refs("") {
 		fmt.Fprintln(h, key, secret.Newest().Number, secret.Newest().At.UnixNano())

@@ -43,6 +43,8 @@ type Compose struct {
 	JustDown []string
 	// Memory steers instances that need a new node.
 	Memory MemoryUse
+	// Only names the services that a deployment is about; none means all. Other jobs do not run again.
+	Only []string
 }
 
 // Manifest is all instances of one generation, with what it reserves.

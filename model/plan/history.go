@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -44,6 +45,10 @@ func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 		}
 		return cmp.Or(cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)), cmp.Compare(a.index(), b.index()))
 	})
+	base, _ := s.Generation(g.System, g.Base)
+	from, _ := s.Intent(g.System, base.Intent)
+	to, _ := s.Intent(g.System, g.Intent)
+	NameImages(config.ParseKnown, s, changes, from, to)
 	return changes, true
 }
 

@@ -24,12 +24,15 @@ func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 	m, diags := in.Run()
 	var jobs []string
 	for _, s := range in.Model.Services {
-		if s.Type == types.Job {
+		if s.Type == types.Job && (len(in.Only) == 0 || slices.Contains(in.Only, s.Name)) {
 			jobs = append(jobs, s.Name)
 		}
 	}
 	if diags.HasErrors() || len(jobs) == 0 || Diff(in.State, in.System, m).keepsServices() {
 		return m, diags
+	}
+	if in.Restart != nil {
+		jobs = append(jobs, in.Restart.Services...)
 	}
 	in.Restart = &Restart{Services: jobs}
 	return in.Run()

@@ -39,6 +39,8 @@ type Change struct {
 	Pause string
 	// PolicyOnly says that nothing changes but the policy of its snapshots.
 	PolicyOnly bool
+	// Image says how its container image changes, as in "1.39.16 → 1.39.17". NameImages sets it.
+	Image string
 }
 
 func (c *Change) index() int {
@@ -344,7 +346,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		return []string{"its type changed to " + y.Type}
 	}
 	if x.Package != y.Package {
-		add("its package changed")
+		add(packageChanged)
 	}
 	for _, k := range changedKeys(x.Uses, y.Uses) {
 		add("the package %s changed, which it uses", k)
@@ -521,6 +523,9 @@ type Draft struct {
 	// Secrets and WithdrawsSecrets are as in state.Part and state.Begin.
 	Secrets          []state.SetSecret
 	WithdrawsSecrets bool
+	// RestoresSecrets and KeepsRunning are as in state.Begin.
+	RestoresSecrets map[string]uint64
+	KeepsRunning    bool
 }
 
 // PartBytes bounds a Part's encoding.
@@ -531,7 +536,8 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	begin := state.Begin{Proposal: pr.ID, System: p.System, Base: p.Base, Kind: pr.Kind, Excluded: pr.Excluded,
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
-		WithdrawsSecrets: pr.WithdrawsSecrets}
+		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning,
+		Format: pr.Source.Format, Project: pr.Source.Project}
 	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.changes(p)
 	s.ingresses(p)
@@ -540,6 +546,9 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	}
 	for _, name := range state.SortedKeys(pr.Packages) {
 		s.pack(name, pr.Packages[name])
+	}
+	for _, name := range state.SortedKeys(pr.Source.Images) {
+		s.image(name, pr.Source.Images[name])
 	}
 	for _, name := range state.SortedKeys(pr.Schemas) {
 		s.room(encodedSize(pr.Schemas[name]) + len(name))
@@ -666,6 +675,14 @@ func (s *splitter) pack(service, tree string) {
 		s.cur.Packages = map[string]string{}
 	}
 	s.cur.Packages[service] = tree
+}
+
+func (s *splitter) image(key string, version state.ImageVersion) {
+	s.room(len(key) + encodedSize(version))
+	if s.cur.Images == nil {
+		s.cur.Images = map[string]state.ImageVersion{}
+	}
+	s.cur.Images[key] = version
 }
 
 func (s *splitter) policy(service string, p state.StatePolicy) {

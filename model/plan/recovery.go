@@ -90,6 +90,9 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	c.describe(m, old)
 	in := c.intent
 	in.Source.Transplant = &c.fit
+	if r.State.Version < state.ProjectFilesVersion { // a member could not decode the newer fields
+		in.Source = state.Source{Files: in.Source.Files, Transplant: in.Source.Transplant}
+	}
 	out := RecoveryPlan{Plan: Diff(c.compose.State, r.System, m), Warnings: c.warnings(m),
 		Draft: Draft{Kind: state.KindRecover, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: c.compose.Scaled,
 			Recovered: states, Origin: r.Holder, At: r.At, Why: fmt.Sprintf("generation %d of backup %s", in.Last, r.Backup)}}

@@ -78,7 +78,7 @@ func needsPassword(typ string, settings map[string]string) bool {
 	return name != "" && settings[name] == ""
 }
 
-// newestSecrets reports whether an instance has the newest version of all its secrets. Old values are not kept for a rollback.
+// newestSecrets reports whether an instance has the newest version of all its secrets.
 func newestSecrets(s *state.State, r state.InstanceSpec) bool {
 	for name, number := range r.Spec.Secrets {
 		if s.Secrets.At(state.SecretKey(r.System, name)).Newest().Number != number {

@@ -352,9 +352,9 @@ func (d *decision) reloading(system string) []state.Instance {
 // SickPatience is how long a deployment waits for a sick node to prepare its instances before it is rolled back.
 const SickPatience = 10 * time.Second
 
-// mayRollBack reports whether an intent is a person's change that has never been complete.
+// mayRollBack reports whether an intent is a person's change that has never been complete, and that is to be undone if it fails.
 func mayRollBack(sys state.System, in state.Intent) bool {
-	return !in.Outcome.Final() && in.Kind != state.KindAuto && sys.Settled != in.Number
+	return !in.Outcome.Final() && in.Kind != state.KindAuto && sys.Settled != in.Number && !in.KeepsRunning
 }
 
 // unprepared rolls a deployment back if a sick node does not prepare its instances. A sick node may be unable to report the failure.
@@ -396,7 +396,7 @@ func (d *decision) failure(sys state.System, in state.Intent, failed []state.Ins
 	r := failed[0]
 	reason, _ := r.Failure()
 	why := fmt.Sprintf("%s on %s: %s", r.Service, d.s.NodeName(r.Node), reason)
-	if in.Kind == state.KindAuto || sys.Settled == in.Number {
+	if in.Kind == state.KindAuto || sys.Settled == in.Number || in.KeepsRunning {
 		d.retry(sys, in, failed, why) // there is nothing better to go back to
 		return
 	}

@@ -128,6 +128,8 @@ func (t *tx) apply(c Command) Result {
 		return t.createAPIToken(c)
 	case RevokeAPIToken:
 		return t.revokeAPIToken(c)
+	case SetProject:
+		return t.setProject(c)
 	case SetMaintenance:
 		return t.setMaintenance(c)
 	case SetSecret:

@@ -133,7 +133,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	recoverSystem(t.s, p)
 	g := Generation{System: b.System, Number: sys.Generation, Base: b.Base, Intent: intent.Number, Kind: b.Kind,
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest}
-	g.Opened = opensAtOnce(t.s, g)
+	g.Opened = opensAtOnce(t.s, g) || intent.KeepsRunning && sys.Settled != intent.Number
 	g.Ingress = publish(t.s, p)
 	fixedBefore := fixedNumbersOf(t.s, b.System)
 	for _, part := range p.Parts {
@@ -245,7 +245,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 			in.Source.Files[name] = append(slices.Clip(in.Source.Files[name]), bytes...)
 		}
 	}
-	return in
+	return withProject(s, in, p)
 }
 
 // addSaver adds an instance that only saves the state of a service where it is, if the service has no instance there.

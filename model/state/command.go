@@ -188,6 +188,15 @@ type Begin struct {
 	Transplant *Transplant `cbor:"19,keyasint,omitempty" json:",omitempty"`
 	// WithdrawsSecrets says that the generation was composed WithoutTrialSecrets. Since Version 15.
 	WithdrawsSecrets bool `cbor:"20,keyasint,omitempty" json:",omitempty"`
+
+	// The following fields count since Version 22.
+
+	// Format and Project are those of the new intent's Source, and KeepsRunning is that of the intent.
+	Format       SourceFormat `cbor:"21,keyasint,omitzero" json:",omitzero"`
+	Project      []byte       `cbor:"22,keyasint,omitempty" json:",omitempty"`
+	KeepsRunning bool         `cbor:"23,keyasint,omitempty" json:",omitempty"`
+	// RestoresSecrets has the earlier versions that a rollback makes the present ones again, by the name of the secret.
+	RestoresSecrets map[string]uint64 `cbor:"24,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.
@@ -216,6 +225,8 @@ type Part struct {
 	Reloads []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
 	// Secrets are set with the generation, on trial. Since Version 15.
 	Secrets []SetSecret `cbor:"70,keyasint,omitempty" json:",omitempty"`
+	// Images are those of the new intent's Source. Since Version 22.
+	Images map[string]ImageVersion `cbor:"71,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 	// If any part has IngressChanges, the Ingresses of all parts replace those of the system. Since Version 9.

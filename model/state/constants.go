@@ -102,6 +102,13 @@ const ComparisonVersion = 20
 // in which such a snapshot gives way on a full disk. It also has Archive.Bridges.
 const OptionalSnapshotVersion = 21
 
+// ProjectFilesVersion is the first version of State in which a deployment keeps its Compose files and the versions of its
+// images and secrets, and in which a first deployment can keep running after a failure.
+const ProjectFilesVersion = 22
+
+// MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
+const MaxProjectBytes = 256 << 10
+
 // MaxCutStores bounds the stores that are cut together.
 const MaxCutStores = 32
 

@@ -8,6 +8,14 @@ type Source struct {
 	Files map[string][]byte `cbor:"1,keyasint" json:"files"` // by slash-separated name relative to the model's directory
 	// Transplant is set if the model came from the backup of another cluster. Since Version 7.
 	Transplant *Transplant `cbor:"2,keyasint,omitempty" json:"transplant,omitempty"`
+
+	// The following fields exist since Version 22. None of them affects how the model is parsed.
+
+	Format SourceFormat `cbor:"3,keyasint,omitzero" json:"format,omitzero"`
+	// Project has the Compose files and the values of their variables, encrypted for the managers.
+	Project []byte `cbor:"4,keyasint,omitempty" json:"project,omitempty"`
+	// Images describes the packages that are container images. It has the keys of Intent.Packages.
+	Images map[string]ImageVersion `cbor:"5,keyasint,omitempty" json:"images,omitempty"`
 }
 
 // PortAssign says how a port gets its number.

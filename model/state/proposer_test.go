@@ -50,6 +50,7 @@ func said() map[string]struct {
 		"EvictSnapshot": {state.EvictSnapshot{Node: w}, false}, "WriteOffSnapshots": {state.WriteOffSnapshots{}, false},
 		"SetAddress": {state.SetAddress{Address: state.Address{Node: w}}, false}, "RecordDNS": {state.RecordDNS{}, false},
 		"SetMaintenance": {state.SetMaintenance{}, false},
+		"SetProject":     {state.SetProject{}, false},
 		"Enrol":          {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},
 	}

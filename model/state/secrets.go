@@ -31,6 +31,8 @@ type SecretVersion struct {
 	// Readers has that key sealed to each node that was assigned a service with this value, by node id. A node stays
 	// listed afterwards, because it may have kept the value.
 	Readers map[string][]byte `cbor:"6,keyasint,omitempty"`
+	// ByDeploy says that a deployment has set this version, so a rollback may undo it. Since Version 22.
+	ByDeploy bool `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
 // SecretKey orders secrets by system.
@@ -173,10 +175,14 @@ func putSecret(s *State, c SetSecret, onTrial bool) Result {
 	for r := range s.SystemRefs(c.System) {
 		used[r.Spec.Secrets[c.Name]] = true
 	}
+	c.Version.ByDeploy = onTrial && s.Version >= ProjectFilesVersion
 	versions := []SecretVersion{}
 	for _, v := range have.Versions[max(0, len(have.Versions)+1-MaxSecretVersions):] {
 		if !used[v.Number] && v.Number != newest.Number { // a concurrent deployment may use the newest one
-			v.Box, v.Key, v.Readers = nil, nil, nil
+			v.Readers = nil
+			if !c.Version.ByDeploy { // after a deploy, the managers keep earlier values for a rollback
+				v.Box, v.Key = nil, nil
+			}
 		}
 		versions = append(versions, v)
 	}

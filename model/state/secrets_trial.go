@@ -21,11 +21,45 @@ func WithoutTrialSecrets(s *State, system string) (_ *State, withdrawn []string)
 		if !secret.OnTrial || !kept {
 			continue
 		}
-		others := slices.DeleteFunc(slices.Clone(secret.Versions), func(v SecretVersion) bool { return v.Number == earlier.Number })
-		next.Secrets = next.Secrets.Set(key, Secret{System: system, Name: secret.Name, Versions: append(others, earlier)})
+		next.Secrets = next.Secrets.Set(key, secret.withPresent(earlier))
 		withdrawn = append(withdrawn, secret.Name)
 	}
 	return &next, withdrawn
+}
+
+// withPresent returns the secret with one of its versions as the present one, and not on trial.
+func (s Secret) withPresent(version SecretVersion) Secret {
+	others := slices.DeleteFunc(slices.Clone(s.Versions), func(v SecretVersion) bool { return v.Number == version.Number })
+	return Secret{System: s.System, Name: s.Name, Versions: append(others, version)}
+}
+
+// WithRestoredSecrets returns the State in which these versions of a system's secrets are the present ones again. They are on
+// trial, so a rollback that fails undoes this too. ok is false if the value of one of them is no longer kept.
+func WithRestoredSecrets(s *State, system string, versions map[string]uint64) (_ *State, ok bool) {
+	next := *s
+	for _, name := range SortedKeys(versions) {
+		secret := s.Secrets.At(SecretKey(system, name))
+		version, _ := secret.Version(versions[name])
+		if version.Box == nil {
+			return s, false
+		}
+		restored := secret.withPresent(version)
+		restored.OnTrial = true
+		restored.Earlier = secret.settledNumber()
+		next.Secrets = next.Secrets.Set(SecretKey(system, name), restored)
+	}
+	return &next, true
+}
+
+// presentSecretVersions returns the present version of each secret of a system, by name; nil if the system has no secrets.
+func presentSecretVersions(s *State, system string) (versions map[string]uint64) {
+	for _, secret := range s.Secrets.Prefix(SecretKey(system, "")) {
+		if versions == nil {
+			versions = map[string]uint64{}
+		}
+		versions[secret.Name] = secret.Newest().Number
+	}
+	return versions
 }
 
 // commitSecrets makes all of a generation's changes to secrets, or none.
@@ -36,6 +70,12 @@ func commitSecrets(s *State, p Pending) Result {
 	next := new(*s)
 	if p.Begin.WithdrawsSecrets {
 		next, _ = WithoutTrialSecrets(s, p.Begin.System)
+	}
+	if s.Version >= ProjectFilesVersion {
+		var kept bool
+		if next, kept = WithRestoredSecrets(next, p.Begin.System, p.Begin.RestoresSecrets); !kept {
+			return refuse(ErrStale, "a secret was changed meanwhile")
+		}
 	}
 	for _, part := range p.Parts {
 		for _, c := range part.Secrets {

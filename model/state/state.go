@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 21
+const StateVersion = 22
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -261,6 +261,10 @@ type Intent struct {
 	Schemas map[string]Schema `cbor:"30,keyasint,omitempty"`
 	// Evictable says that its packages may give way once it is old. Earlier releases promised to keep theirs. Since Version 14.
 	Evictable bool `cbor:"31,keyasint,omitempty" json:",omitempty"`
+	// KeepsRunning says that a failed instance is retried, instead of rolling the intent back to nothing. Since Version 22.
+	KeepsRunning bool `cbor:"32,keyasint,omitempty" json:",omitempty"`
+	// Secrets has the versions of the system's secrets with which a Compose project began to run, by name. Since Version 22.
+	Secrets map[string]uint64 `cbor:"33,keyasint,omitempty" json:",omitempty"`
 }
 
 // Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.

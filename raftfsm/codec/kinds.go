@@ -97,6 +97,7 @@ var kinds = []kind{
 	kindOf[state.StartCopy](79),
 	kindOf[state.ReportComparison](80),
 	kindOf[state.ReportCopySaved](81),
+	kindOf[state.SetProject](82),
 }
 
 func kindOf[C state.Command](number uint64) kind {

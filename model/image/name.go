@@ -1,0 +1,120 @@
+package image
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Name is the name of an image in a registry, as in postgres:17@sha256:DIGEST.
+type Name struct {
+	Repository string
+	Tag        string // "latest" if the name has neither a tag nor a digest
+	Digest     string
+}
+
+// ParseName splits a name. It does not check it.
+func ParseName(text string) (n Name) {
+	n.Repository, n.Digest, _ = strings.Cut(text, "@")
+	if colon := strings.LastIndexByte(n.Repository, ':'); colon > strings.LastIndexByte(n.Repository, '/') {
+		n.Tag = n.Repository[colon+1:]
+		n.Repository = n.Repository[:colon]
+	}
+	if text != "" && n.Digest == "" {
+		n.Tag = cmp.Or(n.Tag, "latest")
+	}
+	return n
+}
+
+// String returns the name without its digest, which would fill a line.
+func (n Name) String() string { return strings.TrimSuffix(n.Repository+":"+n.Tag, ":") }
+
+// ShortDigest returns the first digits of a digest, as Docker shows them.
+func ShortDigest(digest string) string {
+	const digits = 12
+	digest = digest[strings.IndexByte(digest, ':')+1:]
+	return digest[:min(len(digest), digits)]
+}
+
+// MaxVersion bounds the length of the version that an image declares.
+const MaxVersion = 64
+
+var plainVersion = regexp.MustCompile(`^v?\d[\w.+~:-]*$`)
+
+// DeclaredVersion returns the version of an image's program; "" if the image does not declare one. Docker's official images have
+// a variable such as MEDIAWIKI_VERSION, and many others have the label that OCI defines.
+func DeclaredVersion(name Name, env []string, labels map[string]string) string {
+	program := strings.ToUpper(strings.ReplaceAll(path.Base(name.Repository), "-", "_"))
+	if program == "POSTGRES" {
+		program = "PG"
+	}
+	var candidates []string
+	for _, variable := range env {
+		if value, ok := strings.CutPrefix(variable, program+"_VERSION="); ok {
+			candidates = append(candidates, value)
+		}
+	}
+	// An image inherits the labels of its base, and Ubuntu's base images have this one.
+	if labels["org.opencontainers.image.ref.name"] != "ubuntu" || program == "UBUNTU" {
+		candidates = append(candidates, labels["org.opencontainers.image.version"])
+	}
+	for _, version := range candidates {
+		if len(version) <= MaxVersion && plainVersion.MatchString(version) {
+			return version
+		}
+	}
+	return ""
+}
+
+var numberedTag = regexp.MustCompile(`^(v?)(\d{1,9}(?:\.\d{1,9})*)([^.\d].*)?$`)
+
+// tagVersion is a tag such as v1.39.16-alpine.
+type tagVersion struct {
+	numbers []int
+	// shape is equal for tags that can be compared: they have the same prefix, count of numbers and suffix.
+	shape string
+}
+
+func parseTag(tag string) (v tagVersion, ok bool) {
+	found := numberedTag.FindStringSubmatch(tag)
+	if found == nil {
+		return v, false
+	}
+	for digits := range strings.SplitSeq(found[2], ".") {
+		number, _ := strconv.Atoi(digits) // the pattern allows only what fits
+		v.numbers = append(v.numbers, number)
+	}
+	const firstYear = 2000 // a repository may have dates and build numbers beside its versions
+	v.shape = found[1] + strings.Repeat(".", len(v.numbers)) + found[3] + strconv.FormatBool(v.numbers[0] >= firstYear)
+	return v, true
+}
+
+// HasVersionTag reports whether NewerTags can find anything for the name.
+func (n Name) HasVersionTag() bool {
+	_, ok := parseTag(n.Tag)
+	return ok
+}
+
+// NewerTags chooses among a repository's tags those that are written like the given one and have a higher version. It returns at
+// most two: the highest in which only the last number differs, which is usually a safe update, and the highest of all.
+func NewerTags(tag string, all []string) []string {
+	own, ok := parseTag(tag)
+	if !ok {
+		return nil
+	}
+	highest := func(sameNumbers int) string {
+		best, bestNumbers := "", own.numbers
+		for _, other := range all {
+			v, ok := parseTag(other)
+			if ok && v.shape == own.shape && slices.Equal(v.numbers[:sameNumbers], own.numbers[:sameNumbers]) && slices.Compare(v.numbers, bestNumbers) > 0 {
+				best, bestNumbers = other, v.numbers
+			}
+		}
+		return best
+	}
+	newer := slices.Compact([]string{highest(len(own.numbers) - 1), highest(0)})
+	return slices.DeleteFunc(newer, func(t string) bool { return t == "" })
+}

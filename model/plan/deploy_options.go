@@ -1,0 +1,33 @@
+package plan
+
+import "slices"
+
+// DeployOptions are what a person asks of a deployment beside its model.
+type DeployOptions struct {
+	// Only names the services that the deployment is about; none means all.
+	Only []string
+	// StartStopped starts those of them that a person has stopped.
+	StartStopped bool
+	// Recreate names services that restart even if they are unchanged.
+	Recreate []string
+}
+
+// WithOptions returns the composition of a deployment with these options.
+func (in Compose) WithOptions(opts DeployOptions) Compose {
+	in.Only = opts.Only
+	if len(opts.Recreate) > 0 {
+		in.Restart = &Restart{Services: opts.Recreate}
+	}
+	newest, _ := in.State.Intent(in.System, in.State.Systems.At(in.System).Intent)
+	in.Halt = map[string]bool{}
+	for _, service := range in.Model.Services {
+		count, wasScaled := newest.Scaled[service.Name]
+		switch isMeant := len(opts.Only) == 0 || slices.Contains(opts.Only, service.Name); {
+		case isMeant && opts.StartStopped:
+			in.Halt[service.Name] = false
+		case !isMeant && wasScaled:
+			in.Scaled = WithCount(in.Scaled, service.Name, count)
+		}
+	}
+	return in
+}

@@ -1,0 +1,108 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const packageChanged = "its package changed"
+
+// ImagesOf describes the container images of an intent, by the keys of its packages. For an intent that has no record of
+// them, the model still gives their names.
+func ImagesOf(parse config.Parser, s *state.State, in state.Intent) map[string]state.ImageVersion {
+	if len(in.Source.Images) > 0 || len(in.Packages) == 0 {
+		return in.Source.Images
+	}
+	m, diags := StoredModel(parse, s, in)
+	if diags.HasErrors() {
+		return nil
+	}
+	images := map[string]state.ImageVersion{}
+	for _, service := range m.Services {
+		for _, p := range service.Packages {
+			var version state.ImageVersion
+			if p.Registry {
+				version.Name = m.Redact(p.Location)
+			}
+			for _, platform := range append(service.Systems(in.Packages), "") {
+				key := config.PackageKey(service.Name, platform)
+				if p.Image && in.Packages[key] != "" && (p.System == "" || p.System == platform) {
+					images[key] = version
+				}
+			}
+		}
+	}
+	return images
+}
+
+// CompleteImages returns the images of a new deployment, with what the system's intents already know about the same packages. A
+// client that keeps a deployed image does not ask its registry, and so does not learn its age.
+func CompleteImages(s *state.State, system string, packages map[string]string, given map[string]state.ImageVersion) map[string]state.ImageVersion {
+	known := map[string]state.ImageVersion{} // by tree id
+	for _, in := range s.Intents.Prefix(system + "/") {
+		for _, key := range state.SortedKeys(in.Source.Images) {
+			known[in.Packages[key]] = in.Source.Images[key]
+		}
+	}
+	images := map[string]state.ImageVersion{}
+	for key, tree := range packages {
+		version, isGiven := given[key]
+		earlier, isKnown := known[tree]
+		switch {
+		case isGiven && version.Created.IsZero():
+			version.Created = earlier.Created
+			version.Version = cmp.Or(earlier.Version, version.Version)
+			images[key] = version
+		case isGiven:
+			images[key] = version
+		case isKnown:
+			images[key] = earlier
+		}
+	}
+	return images
+}
+
+// NameImages makes the changes that lead from one intent to another say which image replaces which.
+func NameImages(parse config.Parser, s *state.State, changes []Change, from, to state.Intent) {
+	if !slices.ContainsFunc(changes, func(c Change) bool { return slices.Contains(c.Reasons, packageChanged) }) {
+		return
+	}
+	before := ImagesOf(parse, s, from)
+	after := ImagesOf(parse, s, to)
+	for i, c := range changes {
+		at := slices.Index(c.Reasons, packageChanged)
+		key := config.PackageKey(c.Service, config.SystemOf(s.Nodes.At(c.Node).Attributes))
+		old, hadImage := before[key]
+		next, hasImage := after[key]
+		if at < 0 || !hadImage || !hasImage {
+			continue
+		}
+		changes[i].Image = describeImageChange(old, next, from.Packages[key], to.Packages[key])
+		changes[i].Reasons[at] = "image " + changes[i].Image
+	}
+}
+
+// describeImageChange shows the first part in which two images differ: repository, tag, version, or else digest.
+func describeImageChange(old, next state.ImageVersion, oldTree, nextTree string) string {
+	const arrow = " → "
+	a := image.ParseName(old.Name)
+	b := image.ParseName(next.Name)
+	switch {
+	case a.Repository != b.Repository:
+		return cmp.Or(a.String(), "built here") + arrow + cmp.Or(b.String(), "built here")
+	case a.Tag != b.Tag && a.Tag != "" && b.Tag != "":
+		return a.Tag + arrow + b.Tag
+	}
+	change := old.Version + arrow + next.Version
+	if old.Version == next.Version || old.Version == "" || next.Version == "" {
+		change = image.ShortDigest(cmp.Or(old.Digest, oldTree)) + arrow + image.ShortDigest(cmp.Or(next.Digest, nextTree))
+	}
+	if b.Tag == "" {
+		return change
+	}
+	return change + " (tag " + b.Tag + ")"
+}
