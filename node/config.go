@@ -54,6 +54,9 @@ type Config struct {
 	// IngressAddress is the only IP address on which ingresses are served; default: all.
 	IngressAddress string
 
+	// CheckImages asks registries for newer images when the dashboard requests that. It is optional.
+	CheckImages server.ImageChecker
+
 	namedAfterHost bool // Name was not given
 }
 

@@ -48,6 +48,8 @@ type PullOptions struct {
 	Hurry    bool     // the caller can do without the registry, and does not wait long for it
 	Tags     string   // where the digests of tags are kept; "": nowhere
 	Have     string   // the digest of an image that the caller has: see ErrUnchanged
+	// OnlySecret leaves out the credentials that docker login has stored on this machine.
+	OnlySecret bool
 }
 
 // How long a registry may take for an image's manifest and configuration.
@@ -74,7 +76,11 @@ func RegistryOf(at string) string {
 
 // PullWith is Pull with options.
 func PullWith(ctx context.Context, at string, opts PullOptions) (*Pulled, error) {
-	r := puller{PullOptions: opts, insecure: slices.Contains(opts.Insecure, RegistryOf(at))}
+	return puller{PullOptions: opts}.pull(ctx, at)
+}
+
+func (r puller) pull(ctx context.Context, at string) (*Pulled, error) {
+	r.insecure = slices.Contains(r.Insecure, RegistryOf(at))
 	var naming []name.Option
 	if r.insecure {
 		naming = append(naming, name.Insecure)
@@ -83,7 +89,7 @@ func PullWith(ctx context.Context, at string, opts PullOptions) (*Pulled, error)
 	if r.ref, err = name.ParseReference(at, naming...); err != nil {
 		return nil, err
 	}
-	if r.platform, err = v1.ParsePlatform(opts.System); err != nil {
+	if r.platform, err = v1.ParsePlatform(r.System); err != nil {
 		return nil, err
 	}
 	within, tries := r.within(), downloadTries
@@ -127,6 +133,7 @@ type puller struct {
 	ref      name.Reference
 	platform *v1.Platform
 	insecure bool
+	listed   *[]string // if it is set, it gets the repository's tags
 }
 
 func (r puller) within() time.Duration {
@@ -139,7 +146,11 @@ func (r puller) within() time.Duration {
 // logIn asks for the image with this machine's login, and then with the cluster's.
 func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 	registry := r.ref.Context().RegistryStr()
-	auth, err := authn.Resolve(ctx, authn.DefaultKeychain, r.ref.Context())
+	keychain := authn.Keychain(authn.DefaultKeychain)
+	if r.OnlySecret {
+		keychain = authn.NewMultiKeychain()
+	}
+	auth, err := authn.Resolve(ctx, keychain, r.ref.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -175,6 +186,10 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 	via, err := transport.NewWithContext(ctx, repo.Registry, auth, via, []string{repo.Scope(transport.PullScope)})
 	if err != nil {
 		return nil, err
+	}
+	if r.listed != nil {
+		// A registry that does not list its tags can still say whether this one has moved.
+		*r.listed, _ = remote.List(repo, remote.WithContext(ctx), remote.WithTransport(via))
 	}
 	img, err := r.find(remote.WithContext(ctx), remote.WithPlatform(*r.platform), remote.WithTransport(via))
 	if err != nil {

@@ -22,6 +22,8 @@ type actionDetails struct {
 
 	With *api.Stores `json:"with"`
 
+	KeepSecrets bool `json:"keep_secrets"`
+
 	On    bool     `json:"on"`
 	Hosts []string `json:"hosts"`
 
@@ -51,6 +53,8 @@ func (a subject) action(path string) string {
 		return strings.TrimSpace("maintenance " + cmp.Or(when(a.On, "on"), "off") + " " + strings.Join(a.Hosts, " "))
 	case strings.HasPrefix(path, "/v1/exec") && as != "":
 		return "exec " + a.Service + as
+	case path == "/v1/project":
+		return "read the Compose files"
 	case path == "/v1/run":
 		return "run a command in " + a.Service + as
 	case path == "/v1/cp":
@@ -64,7 +68,7 @@ func (a subject) action(path string) string {
 	case route != api.StepDeploy || a.Kind == "" || a.Kind == state.KindDeploy:
 		return ""
 	case a.Kind == state.KindRollback:
-		return "rollback" + when(a.To != 0, " to generation ", a.To) + when(a.WithState, ", with state")
+		return "rollback" + when(a.To != 0, " to generation ", a.To) + when(a.WithState, ", with state") + when(a.KeepSecrets, ", keeping secrets")
 	}
 	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node) + describeStores(a.With)
 }

@@ -350,6 +350,24 @@ type PlanRequest struct {
 	Imports map[string]string `json:"imports,omitempty"`
 	// ParseOnly asks for no plan. The command of 85000fe announces a large model so; the answer is empty.
 	ParseOnly bool `json:"parse_only,omitempty"`
+	// KeepSecrets makes a rollback keep the present values of the secrets that the undone deployments have set.
+	KeepSecrets bool `json:"keep_secrets,omitempty"`
+
+	// The following fields are for a deploy. They have no effect until ImageReply.KeepsProjects is true.
+
+	// Project has the Compose files from which Files were translated.
+	Project *Project `json:"project,omitempty"`
+	// Images describes those of Packages that are container images, under the same keys.
+	Images map[string]ImageVersion `json:"images,omitempty"`
+	// Only names the services that the deploy is about; empty means all. Other jobs do not run, and other services keep
+	// their scale, and stay stopped.
+	Only []string `json:"only,omitempty"`
+	// StartStopped starts the services that a person has stopped.
+	StartStopped bool `json:"start_stopped,omitempty"`
+	// Recreate names services that restart even if nothing about them has changed.
+	Recreate []string `json:"recreate,omitempty"`
+	// KeepRunning leaves the other services running if one fails and there is no earlier deployment to go back to.
+	KeepRunning bool `json:"keep_running,omitempty"`
 }
 
 // LargeModel is the size in bytes from which a plan says whether its model is self-contained.
@@ -395,6 +413,8 @@ type Change struct {
 	Index *int `json:"index,omitempty"`
 	// PolicyOnly says that nothing changes but the policy of its snapshots.
 	PolicyOnly bool `json:"policy_only,omitempty"`
+	// Image says how its container image changes, as in "1.39.16 → 1.39.17".
+	Image string `json:"image,omitempty"`
 }
 
 // Plan is the answer of POST /v1/plan. Digest names the resulting manifest. A deploy sends it back, and is refused as
@@ -428,6 +448,8 @@ type Plan struct {
 	SelfContained bool `json:"self_contained,omitempty"`
 	// TakesSecrets says that the deploy request can bring the values of PlanRequest.NewSecrets.
 	TakesSecrets bool `json:"takes_secrets,omitempty"`
+	// KeepsRunning says that the deployment is not rolled back if a service fails: see PlanRequest.KeepRunning.
+	KeepsRunning bool `json:"keeps_running,omitempty"`
 	// Quorum is set by POST /v1/whatif for nodes that fail. It is the same in all plans.
 	Quorum *Quorum `json:"quorum,omitempty"`
 	// Outlook says what becomes of each instance if the quorum is lost: keep or stop. The plan itself is then empty.

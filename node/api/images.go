@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"time"
 )
 
@@ -17,6 +18,8 @@ type ImageRequest struct {
 	Platform  string       `json:"platform"`            // as in "linux/amd64"
 	Reference string       `json:"reference,omitempty"` // the image's name in a registry
 	Layers    []ImageLayer `json:"layers,omitempty"`
+	// Tree asks for one of the system's packages as ImageReply.Deployed, in place of Reference.
+	Tree string `json:"tree,omitempty"`
 }
 
 // ImageLayer is a layer of an image.
@@ -37,6 +40,8 @@ type ImageReply struct {
 	Translation string `json:"translation,omitempty"`
 	// SecondCopy says that the data of a Compose file get a second copy by default: the system is new, or has had that from its start.
 	SecondCopy bool `json:"second_copy,omitempty"`
+	// KeepsProjects says that all nodes support PlanRequest.Project and the fields that follow it.
+	KeepsProjects bool `json:"keeps_projects,omitempty"`
 }
 
 // Values of ImageReply.Translation.
@@ -66,4 +71,42 @@ type DeployedImage struct {
 func (c *Client) FindImage(ctx context.Context, req ImageRequest) (ImageReply, error) {
 	c.uploading.Store(true)
 	return call[ImageReply](ctx, c, imageTimeout, http.MethodPost, "/v1/objects/image", req)
+}
+
+// ImageVersion tells people which container image a package is.
+type ImageVersion struct {
+	Name    string    `json:"name,omitempty"`    // in its registry; absent for a built image or an archive
+	Digest  string    `json:"digest,omitempty"`  // of its manifest
+	Version string    `json:"version,omitempty"` // of its program, if the image declares that
+	Created time.Time `json:"created,omitzero"`
+}
+
+// ServiceImage is a row of GET /v1/images: the image that a service runs on one platform.
+type ServiceImage struct {
+	ImageVersion
+	Service  string `json:"service"`
+	Platform string `json:"platform"` // as in "linux/amd64"
+	Package  string `json:"package"`  // its id in the cluster
+	// Update is what the registry has. It is absent unless the registry was asked.
+	Update *ImageUpdate `json:"update,omitempty"`
+}
+
+// ImageUpdate is a registry's answer about a deployed image.
+type ImageUpdate struct {
+	// Moved is the image that the same tag names now. It is absent if that is the deployed one.
+	Moved *ImageVersion `json:"moved,omitempty"`
+	// NewerTags has up to two tags with higher versions: the highest in the same series, and the highest of all.
+	NewerTags []string `json:"newer_tags,omitempty"`
+	// Error says why the registry could not be asked.
+	Error string `json:"error,omitempty"`
+}
+
+// CheckImagesRequest is the body of POST /v1/images/check.
+type CheckImagesRequest struct {
+	System string `json:"system"`
+}
+
+// Images lists the images of a system's services. It asks no registry.
+func (c *Client) Images(ctx context.Context, system string) ([]ServiceImage, error) {
+	return call[[]ServiceImage](ctx, c, queryTimeout, http.MethodGet, "/v1/images?"+url.Values{"system": {system}}.Encode(), nil)
 }

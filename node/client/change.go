@@ -31,6 +31,8 @@ type Change struct {
 	Secrets map[string]string
 	// Replace lets a deploy stop api.Plan.Strangers.
 	Replace bool
+	// UpdatesProject says that Request.Project differs from the stored one, so it is sent even if the plan is empty.
+	UpdatesProject bool
 	// DeleteState has an undeploy delete the services' data once they have stopped.
 	DeleteState bool
 	// Approve, if set, sees each plan that is not empty, and refuses it with an error. Only the approved plan can be
@@ -157,7 +159,7 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 		if d.Plan, err = plans.next(ctx); err != nil {
 			return err
 		}
-		if d.Plan.Settled != nil {
+		if d.Plan.Settled != nil && !ch.UpdatesProject {
 			d.DeployReply = *d.Plan.Settled
 			return nil
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,13 +33,35 @@ func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Pa
 	if err != nil {
 		return err
 	}
-	if s.model.Inspect != nil {
-		s.model.Inspect(svc.Name, done.Said)
-	} else {
-		s.notes = append(s.notes, source.ImageNotes(svc, done.Said)...)
-	}
 	source.ForSystem(svc, pkg, system, done.Tree, s.trees)
+	s.noteImage(svc, pkg, done)
 	return nil
+}
+
+// noteImage passes on what a service's image declares, and describes the image for the request.
+func (s *shipment) noteImage(svc *config.Service, pkg config.Package, k pack.Known) {
+	if s.model.Inspect != nil {
+		s.model.Inspect(svc.Name, k.Said)
+	} else {
+		s.notes = append(s.notes, source.ImageNotes(svc, k.Said)...)
+	}
+	version := s.described[k.Tree]
+	version.Name = s.imageName(pkg)
+	version.Digest = cmp.Or(k.Said.Digest, version.Digest)
+	version.Version = cmp.Or(version.Version, image.DeclaredVersion(image.ParseName(version.Name), k.Said.Env, nil))
+	for key, id := range s.trees {
+		if service, _, _ := strings.Cut(key, "@"); service == svc.Name && id == k.Tree {
+			s.versions[key] = version
+		}
+	}
+}
+
+// imageName returns the name that everybody may see; "" if the image is not from a registry.
+func (s *shipment) imageName(pkg config.Package) string {
+	if !pkg.Registry {
+		return ""
+	}
+	return s.model.Config.Redact(pkg.Location)
 }
 
 // nodes returns the members of the cluster, and caches them.
@@ -121,7 +144,7 @@ func (s *imageShipment) deployed() (pack.Known, bool) {
 
 // keeper returns the name of a service that may keep its image, and so need not have that of others with the same tag.
 func (s *imageShipment) keeper() string {
-	if s.model.KeepImages[s.svc.Name] > 0 {
+	if s.model.KeepImages[s.svc.Name] > 0 || s.model.PulledImages[s.svc.Name] != "" {
 		return s.svc.Name
 	}
 	return ""
@@ -138,9 +161,16 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	at, registry := s.pkg.Location, pack.RegistryOf(s.pkg.Location)
 	pinned := strings.Contains(at, "@")
 	old, hasOld := s.deployed()
+	canDoWithout := hasOld && !s.model.AlwaysPull
 	mayStay := hasOld && s.has.Deployed.System == s.system && (len(old.Said.Layers) > 0 || old.Tree == s.has.Flat)
-	if mayStay && (pinned || s.isFresh(old)) {
+	pulled := s.model.PulledImages[s.svc.Name]
+	switch {
+	case pulled != "" && !pinned && pulled != old.Said.Digest:
+		at, pinned = at+"@"+pulled, true
+	case mayStay && (pinned || pulled != "" || s.isFresh(old)):
 		return old, nil
+	case s.model.NeverPull:
+		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the system does not have it, and --pull never forbids to ask its registry"))
 	}
 	have := ""
 	if mayStay && !s.rebuild && s.has.Flat == "" {
@@ -149,7 +179,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	var p *pack.Pulled
 	err := s.outages[registry]
 	if err == nil || !hasOld {
-		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: hasOld,
+		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: canDoWithout,
 			Tags: s.cache, Have: have,
 			Secret: func(name string) []byte {
 				secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
@@ -160,7 +190,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	case errors.Is(err, pack.ErrUnchanged):
 		s.note(fmt.Sprintf("%s is %s now.", at, have))
 		return old, nil
-	case hasOld && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
+	case canDoWithout && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
 		s.note(fmt.Sprintf("warning: %s was not looked up: %v", at, err)) // a deployment without changes shows no plan
 		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
@@ -184,6 +214,7 @@ func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest fu
 	defer func() {
 		if err == nil {
 			s.notes = append(s.notes, unusedSettings(s.svc, c, k.Said)...)
+			s.described[k.Tree] = o.Describe(s.imageName(s.pkg))
 		}
 	}()
 	if !s.has.Layered || len(c.Layers) == 0 {

@@ -39,6 +39,13 @@ type Model struct {
 	// KeepImages says, by service, how long after a look-up the tag of its deployed image is not looked up again. The longest
 	// Duration means for ever.
 	KeepImages map[string]time.Duration
+	// PulledImages has, by service, the digest of the image to deploy in place of the deployed one or the one that its tag names.
+	PulledImages map[string]string
+	// NeverPull makes it an error if the system lacks an image. AlwaysPull makes it an error if a registry is down.
+	NeverPull, AlwaysPull bool
+	// KeepPackages has, by service, the deployed packages that it keeps. Nothing is read or sent for such a service. The inner keys
+	// are those of api.PlanRequest.Packages.
+	KeepPackages map[string]map[string]string
 
 	ignored map[string]ignore.Rules // by directory
 }

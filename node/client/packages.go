@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/poll"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -35,9 +37,16 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	s := &shipment{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
 		insecure: opts.InsecureRegistries, outages: map[string]error{},
 		remote: pack.RemoteStore(c.API), cache: cmp.Or(c.CacheDir, pack.CacheDir(os.Getenv)),
-		trees: map[string]string{}, sent: map[string]string{}, images: map[string]pack.Known{}}
+		trees: map[string]string{}, sent: map[string]string{}, images: map[string]pack.Known{},
+		described: map[string]api.ImageVersion{}, versions: map[string]api.ImageVersion{}}
 	services, _ := m.Config.BuildOrder()
 	for _, svc := range services {
+		if kept, keeps := m.KeepPackages[svc.Name]; keeps {
+			if err := s.keep(ctx, svc, kept); err != nil {
+				return nil, cmp.Or(ctx.Err(), err)
+			}
+			continue
+		}
 		for _, pkg := range svc.Packages {
 			if err := s.add(ctx, svc, pkg); err != nil {
 				return nil, cmp.Or(ctx.Err(), err)
@@ -47,7 +56,7 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	if s.objects > 0 {
 		c.note(fmt.Sprintf("Sent %s of files that the node did not have.", words.ByteSize(s.remote.Sent())))
 	}
-	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees}, Warnings: s.notes}, nil
+	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
 
 // shipment is one call of Upload.
@@ -68,6 +77,34 @@ type shipment struct {
 	objects int                   // sent so far
 	members []api.Member          // nil: not asked for yet
 	notes   []string              // for the plan
+
+	described map[string]api.ImageVersion // by tree id: the images that were read
+	versions  map[string]api.ImageVersion // the result, with the keys of trees
+}
+
+// keep gives a service its deployed packages.
+func (s *shipment) keep(ctx context.Context, svc *config.Service, trees map[string]string) error {
+	maps.Copy(s.trees, trees)
+	for _, pkg := range svc.Packages {
+		for key, id := range trees {
+			if _, platform, _ := strings.Cut(key, "@"); !pkg.Image || platform == "" {
+				continue
+			}
+			has, err := s.API.FindImage(ctx, api.ImageRequest{System: s.system, Service: svc.Name, Tree: id})
+			if err != nil {
+				return err
+			}
+			if has.Deployed == nil {
+				return imageError(svc, pkg, errors.New("no node that is up has the deployed image any more; deploy it again from its source"))
+			}
+			declared, err := image.Parse(has.Deployed.Config)
+			if err != nil {
+				return imageError(svc, pkg, err)
+			}
+			s.noteImage(svc, pkg, pack.Known{Tree: id, Said: declared})
+		}
+	}
+	return nil
 }
 
 func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Package) error {

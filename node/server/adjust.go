@@ -25,7 +25,7 @@ func adjustable(s *state.State, system string) (state.Intent, error) {
 		return in, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system), Hint: "See isonomia status."}
 	case s.Version < 3:
 		return in, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know this", Hint: "Upgrade every node first; isonomia members shows their versions."}
-	case !in.Outcome.Final() && sys.Settled != in.Number && in.Kind != state.KindAuto:
+	case !in.Outcome.Final() && sys.Settled != in.Number && in.Kind != state.KindAuto && !in.KeepsRunning:
 		return in, &api.Error{Code: api.CodeConflict, Message: "a deployment is under way", Hint: "Wait until it has ended, or end it: isonomia abort."}
 	}
 	return in, nil
@@ -84,8 +84,10 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	why := req.Kind + " " + strings.Join(req.Services, ", ")
 	switch req.Kind {
 	case state.KindRestart:
-		if by := haltedBy(s, system, req.Services[0]); by != "" {
-			return change{}, halted(req.Services[0], by)
+		for _, service := range req.Services {
+			if by := haltedBy(s, system, service); by != "" {
+				return change{}, halted(service, by)
+			}
 		}
 		return restart(s, in, plan.Restart{Services: req.Services, Node: node})
 	case state.KindScale:

@@ -80,6 +80,7 @@ var (
 	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
 
 	callReveal              = rpc.Call[api.SecretRequest, api.SecretValue]{Pattern: "POST /v1/secrets/reveal", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+	callProject             = rpc.Call[api.ProjectRequest, api.DeployedProject]{Pattern: "POST /v1/project", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
 	callNewRecovery         = rpc.Call[struct{}, api.RecoveryKey]{Pattern: "POST /v1/recovery-key", From: rpc.AsRoute, Timeout: leaderPatience}
 	callConfirmRecovery     = rpc.Call[api.ConfirmRecoveryRequest, api.RecoveryConfirmation]{Pattern: "POST /v1/recovery-key/confirm", From: rpc.AsRoute, Timeout: leaderPatience}
 	callCertificateSettings = rpc.Call[api.CertificateSettingsRequest, api.CertificateSettings]{Pattern: "POST /v1/certificates/settings", From: rpc.AsRoute, Timeout: leaderPatience}

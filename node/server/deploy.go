@@ -47,6 +47,8 @@ type change struct {
 	public []state.Reservation
 	// selfContained is as in api.Plan.
 	selfContained bool
+	// changesSecrets says that the generation sets secrets, or brings back their earlier values.
+	changesSecrets bool
 }
 
 // planChange composes the requested change on a State. schemas are those of the request's packages.
@@ -92,7 +94,11 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err := checkMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
-	d := plan.Draft{Kind: state.KindDeploy, Source: state.Source{Files: req.Files}, Packages: req.Packages, Schemas: schemas}
+	source, err := sourceOf(s, system, req)
+	if err != nil {
+		return change{}, err
+	}
+	d := plan.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas}
 	parsed, diags := plan.NewEdition(s).Parse(ParseModel, d.Source)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
@@ -101,14 +107,21 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err != nil {
 		return change{}, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Run the command again."}
 	}
-	u, err := planModel(s, system, parsed, d, imports...)
+	compose := plan.Compose{State: s, System: system, Model: parsed, Returns: imports}
+	if s.Version >= state.ProjectFilesVersion {
+		compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate})
+		d.Scaled = compose.Scaled
+		d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
+	}
+	u, err := planModel(compose, d)
 	u.selfContained = len(diags) == 0 && parsed.System == "" && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return len(svc.Packages) > 0 })
 	return u, err
 }
 
-// planModel composes a parsed model: that of the draft's source, or an empty one.
-func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft, returns ...state.Return) (change, error) {
-	compose := plan.Compose{State: s, System: system, Model: parsed, Packages: d.Packages, Schemas: d.Schemas, Excluded: d.Excluded, Scaled: d.Scaled, Returns: returns}
+// planModel composes a parsed model: that of the draft's source, or an empty one. It completes compose from the draft.
+func planModel(compose plan.Compose, d plan.Draft) (change, error) {
+	s, system, parsed := compose.State, compose.System, compose.Model
+	compose.Packages, compose.Schemas, compose.Excluded, compose.Scaled = d.Packages, d.Schemas, d.Excluded, d.Scaled
 	run := compose.Run
 	if d.Kind == state.KindDeploy {
 		run = compose.Deployment
@@ -151,6 +164,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 		u.plan.StopsBecause(func(plan.Change) string { return "it is undeployed" })
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
+	plan.NameImages(ParseModel, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
 	sameText := maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) && maps.Equal(in.Packages, d.Packages) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
@@ -168,7 +182,7 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 	}
 	d := plan.Draft{Kind: state.KindUndeploy}
 	if len(services) == 0 {
-		return planModel(s, system, &config.Model{}, d)
+		return planModel(plan.Compose{State: s, System: system, Model: &config.Model{}}, d)
 	}
 	if _, err := deployed(s, system, services, ""); err != nil {
 		return change{}, err
@@ -180,7 +194,7 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 		return change{}, invalid(diags, in.Source)
 	}
 	d.Excluded = withIdleMirror(parsed, d.Excluded)
-	return planModel(s, system, parsed, d)
+	return planModel(plan.Compose{State: s, System: system, Model: parsed}, d)
 }
 
 // withIdleMirror adds the mirror to the undeployed services once it has lost its last state. No person has deployed it by name.
@@ -205,6 +219,12 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	if err != nil {
 		return change{}, err
 	}
+	secrets := plan.SecretsToRestore(s, target)
+	var restored map[string]uint64
+	if !req.KeepSecrets && len(secrets.Restored) > 0 {
+		restored = secrets.Restored
+		s, _ = state.WithRestoredSecrets(s, system, restored) // SecretsToRestore has checked that they are kept
+	}
 	var returns []state.Return
 	var lack, indirect []string
 	if req.WithState {
@@ -221,7 +241,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		return change{}, err
 	}
 	u := newChange(s, system, m, plan.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
-		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin, WithdrawsSecrets: len(withdrawn) > 0})
+		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin, WithdrawsSecrets: len(withdrawn) > 0, RestoresSecrets: restored})
 	jobs := u.plan.Jobs(s)
 	u.plan.StopsBecause(func(c plan.Change) string {
 		if jobs[c.Service] {
@@ -229,7 +249,9 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		}
 		return c.Reasons[0]
 	})
-	u.same = u.same && s.Systems.At(system).Settled == target.Number
+	u.same = u.same && s.Systems.At(system).Settled == target.Number && len(restored) == 0
+	u.changesSecrets = len(restored) > 0
+	u.plan.Warnings = append(u.plan.Warnings, secrets.Warnings(req.KeepSecrets)...)
 	if len(withdrawn) > 0 {
 		u.same, u.plan.Warnings = false, append(u.plan.Warnings, plan.DescribeWithdrawn(withdrawn))
 	}
@@ -360,6 +382,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 		}
 		return out
 	}
+	p.KeepsRunning = u.draft.KeepsRunning
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
 	jobs := u.plan.Jobs(s)
@@ -367,6 +390,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
 		a.Job = jobs[c.Service]
 		a.PolicyOnly = c.PolicyOnly
+		a.Image = c.Image
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}
@@ -393,7 +417,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(u.strangers) > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("this model has nothing to do with what runs as system %s, and would stop it; --system NAME deploys it beside that", p.System))
 	}
-	if len(p.Changes)+len(p.Ingress) == 0 && !u.same {
+	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")
 	}
 	return p
@@ -511,7 +535,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	sys := s.Systems.At(system)
 	switch {
 	case u.same:
-		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, nil
+		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateProject(ctx, s, req, u.draft.Source)
 	case len(u.strangers) > 0 && !req.Replace:
 		return api.DeployReply{}, &api.Error{Code: api.CodeConflict, Where: system,
 			Message: fmt.Sprintf("this model has nothing to do with what runs as system %s, and would stop it: %s", system, strings.Join(u.strangers, ", ")),
@@ -527,6 +551,11 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
 	if d.Secrets, err = n.vault.SealAll(s, system, req.By, req.Secrets); err != nil {
 		return api.DeployReply{}, err
+	}
+	if u.model != nil && d.Kind == state.KindDeploy { // other changes copy the project of an earlier deployment
+		if d.Source.Project, err = n.vault.SealProject(s, system, req.Project); err != nil {
+			return api.DeployReply{}, err
+		}
 	}
 	res, err := n.proposeAll(ctx, u.plan.Commands(d))
 	if err != nil {

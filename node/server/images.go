@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -37,6 +36,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
 	out.Translation = translationOf(s, intents)
 	out.SecondCopy = getsSecondCopy(s, intents)
+	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {
@@ -51,6 +51,9 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	}
 	slices.Sort(pkgs)
 	out.Layers = n.cfg.Content.FindLayers(ctx, slices.Compact(pkgs), req.Layers)
+	if slices.Contains(pkgs, req.Tree) && req.Tree != "" {
+		out.Deployed = n.describeDeployed(ctx, req.System, req.Tree)
+	}
 	if req.Reference == "" {
 		return out, nil
 	}
@@ -73,19 +76,15 @@ func translationOf(s *state.State, intents []state.Intent) string {
 	if s.Version < state.NodePathsVersion {
 		return ""
 	}
-	if len(intents) > 0 {
-		if text, ok := intents[0].Source.Files[api.ComposeModelFile]; ok && !bytes.HasPrefix(text, []byte(api.TranslationMark)) {
-			return api.FirstTranslation
-		}
+	if len(intents) > 0 && plan.FormatOf(intents[0].Source).FirstTranslation {
+		return api.FirstTranslation
 	}
 	return api.CurrentTranslation
 }
 
 // getsSecondCopy returns api.ImageReply.SecondCopy. Any kept intent counts, for an undeploy or an older client leaves no mark.
 func getsSecondCopy(s *state.State, intents []state.Intent) bool {
-	isMarked := func(in state.Intent) bool {
-		return bytes.Contains(in.Source.Files[api.ComposeModelFile], []byte("\n"+api.SecondCopyMark+"\n"))
-	}
+	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
 	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
 }
 
@@ -122,14 +121,22 @@ func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Int
 		if pkg == "" || !slices.ContainsFunc(svc.Packages, func(p config.Package) bool { return n.isImage(ctx, p, pkg, req) }) {
 			continue
 		}
-		if c, ok := n.wholeImage(ctx, pkg); ok {
-			c.Modes = nil
-			if raw, err := json.Marshal(c); err == nil {
-				return &api.DeployedImage{System: in.System, Tree: pkg, Config: raw}
-			}
+		if deployed := n.describeDeployed(ctx, in.System, pkg); deployed != nil {
+			return deployed
 		}
 	}
 	return nil
+}
+
+// describeDeployed returns nil if the package is no image, or if no node has it.
+func (n *Server) describeDeployed(ctx context.Context, system, pkg string) *api.DeployedImage {
+	c, ok := n.wholeImage(ctx, pkg)
+	c.Modes = nil
+	raw, err := json.Marshal(c)
+	if !ok || err != nil {
+		return nil
+	}
+	return &api.DeployedImage{System: system, Tree: pkg, Config: raw}
 }
 
 // isImage reports whether p, which was deployed as pkg, is the image that a request names.

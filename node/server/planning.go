@@ -67,6 +67,10 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	cost, disagreements := n.plannedCost(ctx, s, &u, plan.VotersIn(s, Voters(n.fsm)))
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(r.Context(), s, &u)...)
+	if len(req.NewSecrets) > 0 && takesSecrets(s, req) && s.Version >= state.ProjectFilesVersion {
+		u.same = false // a secret that only an ingress uses gets a generation too, so that a rollback can undo it
+		u.changesSecrets = true
+	}
 	out := apiPlan(s, u)
 	out.FailureCost = cost
 	if out.SQL = sql; req.Kind == state.KindRollback {

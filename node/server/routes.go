@@ -159,6 +159,19 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[uint64]("generation", "Default: the newest deployment that has succeeded."), consistentParam, staleHeader},
 		Answer: route.JSON[api.Model](),
 	}, {
+		Pattern: "POST /v1/project", Right: access.Deploy, Handler: handle(n.postProject),
+		ID: "readProject", Summary: "Read the Compose files of a deployment",
+		Body: route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
+	}, {
+		Pattern: "GET /v1/images", Right: access.Look, Handler: n.known.query(n.getImages),
+		ID: "listImages", Summary: "List the images that a system's services run",
+		Params: route.Params{systemParam, consistentParam, staleHeader},
+		Answer: route.JSON[[]api.ServiceImage](),
+	}, {
+		Pattern: "POST /v1/images/check", Right: access.Deploy, Handler: handle(asked(n.checkImages)),
+		ID: "checkImages", Summary: "Have the node ask registries for newer images",
+		Body: route.JSON[api.CheckImagesRequest](), Answer: route.JSON[[]api.ServiceImage](),
+	}, {
 		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgrading(n.postExec),
 		ID: "exec", Summary: "Run a command as part of a service",
 		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",

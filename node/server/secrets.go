@@ -58,7 +58,11 @@ func (n vaultDoor) postReveal(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rpc.OnLeader(r.Context(), callReveal, n.nodes, req, n.vault.Reveal)
+	return n.reveal(r.Context(), req)
+}
+
+func (n vaultDoor) reveal(ctx context.Context, req api.SecretRequest) (api.SecretValue, error) {
+	return rpc.OnLeader(ctx, callReveal, n.nodes, req, n.vault.Reveal)
 }
 
 func (n vaultDoor) secretRequest(r *http.Request) (api.SecretRequest, error) {

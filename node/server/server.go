@@ -82,6 +82,8 @@ type Config struct {
 
 	AllowRoot bool // optional: the command of a receiver may run as root
 
+	CheckImages ImageChecker // optional
+
 	// Deprecated: Busy is never called.
 	Busy func()
 }

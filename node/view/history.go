@@ -26,7 +26,7 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 			reasons[i] = wording.Plain(why)
 		}
 		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
-			Reasons: reasons})
+			Reasons: reasons, Image: c.Image})
 	}
 	return out
 }

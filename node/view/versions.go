@@ -58,22 +58,10 @@ func imageNames(parse config.Parser, s *state.State, system string) map[packageO
 	names, sys := map[packageOf]string{}, s.Systems.At(system)
 	for _, number := range []uint64{sys.Settled, sys.Intent} {
 		in, _ := s.Intent(system, number)
-		m, diags := plan.StoredModel(parse, s, in)
-		if diags.HasErrors() {
-			continue
-		}
-		for _, service := range m.Services {
-			for _, p := range service.Packages {
-				if !p.Registry {
-					continue
-				}
-				name, _, _ := strings.Cut(m.Redact(p.Location), "@") // a digest would fill the line
-				for _, platform := range append(service.Systems(in.Packages), "") {
-					if p.System == "" || p.System == platform {
-						names[packageOf{service.Name, in.Packages[config.PackageKey(service.Name, platform)]}] = name
-					}
-				}
-			}
+		for key, version := range plan.ImagesOf(parse, s, in) {
+			service, _, _ := strings.Cut(key, "@")
+			name, _, _ := strings.Cut(version.Name, "@") // a digest would fill the line
+			names[packageOf{service, in.Packages[key]}] = name
 		}
 	}
 	return names

@@ -37,6 +37,11 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the backup lacks the package of %s: deploy it again", name))
 		}
 	}
+	project, err := t.cfg.Vault.AdoptProject(sys.Name, p.Draft.Source.Project, t.src.reader.ManagersKeys)
+	if err != nil {
+		sys.Warnings = append(sys.Warnings, "its Compose files cannot be kept in this cluster: "+err.Error())
+	}
+	p.Draft.Source.Project = project
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
 	cmds := append(buildsOf(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
 	then, _ := state.Apply(s, s.Index+1, cmds)

@@ -1,0 +1,77 @@
+package pack
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const checksAtOnce = 4
+
+// Describe returns what people want to know of the image. name is its name in a registry, or "".
+func (o *Original) Describe(name string) api.ImageVersion {
+	version := api.ImageVersion{Name: name, Digest: o.manifest}
+	file, err := v1.ParseConfigFile(bytes.NewReader(o.config))
+	if err != nil { // Config reports that
+		return version
+	}
+	version.Version = image.DeclaredVersion(image.ParseName(name), file.Config.Env, file.Config.Labels)
+	const firstRealYear = 2000 // reproducible builds claim to be from 1970 or 1980
+	if year := file.Created.Year(); year >= firstRealYear && year < 10*1000 {
+		version.Created = file.Created.UTC()
+	}
+	return version
+}
+
+// CheckUpdates asks the registries of deployed images for newer ones, and fills in the Update of each row that has a name. It
+// downloads no layer, and sets opts.System and opts.Have itself.
+func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptions) {
+	type question struct{ name, platform, digest string }
+	answers := map[question]*api.ImageUpdate{} // services often share an image
+	var group errgroup.Group
+	group.SetLimit(checksAtOnce)
+	for i, row := range images {
+		q := question{row.Name, row.Platform, row.Digest}
+		if answers[q] == nil && row.Name != "" {
+			answer := new(api.ImageUpdate)
+			answers[q] = answer
+			group.Go(func() error {
+				*answer = checkUpdate(ctx, row, opts)
+				return nil
+			})
+		}
+		images[i].Update = answers[q]
+	}
+	_ = group.Wait() // each answer has its own error
+}
+
+func checkUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (update api.ImageUpdate) {
+	name := image.ParseName(row.Name)
+	if name.Tag == "" { // only a digest, which never moves
+		return update
+	}
+	var tags []string
+	r := puller{PullOptions: opts}
+	r.System, r.Have, r.Hurry = row.Platform, row.Digest, true
+	if name.HasVersionTag() {
+		r.listed = &tags
+	}
+	pulled, err := r.pull(ctx, name.String())
+	switch {
+	case errors.Is(err, ErrUnchanged):
+	case err != nil:
+		update.Error = err.Error()
+	case row.Digest == "":
+		update.Error = "the deployed image has no digest to compare, because an earlier release stored it without layers"
+	case pulled.Digest != row.Digest:
+		update.Moved = new(pulled.Original().Describe(name.String()))
+	}
+	update.NewerTags = image.NewerTags(name.Tag, tags)
+	return update
+}

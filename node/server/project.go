@@ -1,0 +1,92 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+)
+
+// postProject asks the leader, because only the leader surely has the managers' keys and the newest deployment. Without a
+// quorum, a manager answers from its own State.
+func (n *Server) postProject(r *http.Request) (any, error) {
+	req, err := decode[api.ProjectRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	req.System = systemOf(req.System)
+	out, err := rpc.OnLeader(r.Context(), callProject, n.nodes, req, n.readProject)
+	if api.CodeOf(err) == api.CodeNoQuorum {
+		if local, localErr := n.readProject(r.Context(), req); localErr == nil {
+			return local, nil
+		}
+	}
+	return out, err
+}
+
+func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
+	s := n.known.State()
+	in, _ := plan.LastModel(s, req.System)
+	missing := fmt.Sprintf("no Compose project was deployed as system %s", req.System)
+	if req.Generation != 0 {
+		g, _ := s.Generation(req.System, req.Generation)
+		in, _ = s.Intent(req.System, g.Intent)
+		missing = fmt.Sprintf("system %s has no Compose project of generation %d", req.System, req.Generation)
+	}
+	if !plan.IsComposeProject(in.Source) {
+		return api.DeployedProject{}, &api.Error{Code: api.CodeNotFound, Message: missing, Hint: "See isonomia history."}
+	}
+	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
+	project, err := n.cfg.Vault.OpenProject(req.System, in.Source.Project)
+	return api.DeployedProject{System: req.System, Generation: in.Last, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
+		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0}, err
+}
+
+// sourceOf returns the source that a deploy request brings, without its project: only the leader can encrypt that.
+func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source, error) {
+	source := state.Source{Files: req.Files}
+	if s.Version < state.ProjectFilesVersion {
+		return source, nil
+	}
+	const maxName, maxDigest = 1024, 256
+	given := map[string]state.ImageVersion{}
+	for key, v := range req.Images {
+		if len(v.Name) > maxName || len(v.Digest) > maxDigest || len(v.Version) > image.MaxVersion {
+			return source, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the name, digest or version of the image of %.80q is too long", key)}
+		}
+		given[key] = state.ImageVersion(v)
+	}
+	source.Format = plan.FormatOf(source)
+	if len(given) > 0 { // a client of an earlier release sends none, and then the model gives the names
+		source.Images = plan.CompleteImages(s, system, req.Packages, given)
+	}
+	return source, nil
+}
+
+// updateProject stores the Compose files of a deploy that changes nothing else. Only the leader can.
+func (n *deploys) updateProject(ctx context.Context, s *state.State, req origin, source state.Source) error {
+	if req.Project == nil || source.Format.Language != state.LanguageCompose {
+		return nil
+	}
+	system := systemOf(req.System)
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	stored, err := n.vault.OpenProject(system, in.Source.Project)
+	if err != nil || bytes.Equal(mustJSON(stored), mustJSON(req.Project)) {
+		return err
+	}
+	sealed, err := n.vault.SealProject(s, system, req.Project)
+	if err != nil {
+		return err
+	}
+	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images}})
+	if err != nil {
+		return err
+	}
+	return res.Err()
+}
