@@ -41,9 +41,16 @@ func (t *translator) image(s *service) {
 			maker = other
 		}
 	}
-	if maker.Build != nil || s.PullPolicy == types.PullPolicyNever {
+	switch {
+	case maker.Build != nil || s.PullPolicy == types.PullPolicyNever:
 		archive := maker.name + ".image.tar"
-		name, t.Builds[archive] = "./"+archive, t.build(maker)
+		name = "./" + archive
+		t.builtTags[s.name] = t.tag(maker)
+		if !t.keepsBuild(s, maker) {
+			t.Builds[archive] = t.build(maker)
+		}
+	case strings.HasPrefix(name, "."):
+		t.keepArchive(s, joined(t.project.Dir, name))
 	}
 	t.KeepImages[s.name] = t.keepsImage(s)
 	if s.Platform == "" {
@@ -62,13 +69,48 @@ func (t *translator) image(s *service) {
 	}
 }
 
-// keepsImage returns for how long a written pull_policy keeps a deployed image.
+// keepsBuild reports whether a service keeps its deployed image, instead of the one that the builder has or makes for maker.
+func (t *translator) keepsBuild(s, maker *service) bool {
+	p, c := t.project, maker.Build
+	wanted := c != nil && p.KeepsBuilds && maker.PullPolicy != types.PullPolicyBuild
+	lacksSources := c != nil && !isRemote(c.Context) && (p.isMissing(c.Context) || c.DockerfileInline == "" && !isFile(dockerfileOf(c)))
+	isDeployed := p.deployed.Builds[s.name] == t.tag(maker)
+	switch {
+	case (wanted || lacksSources || p.fromCluster) && isDeployed && t.keepPackages(s.name):
+	case p.fromCluster:
+		t.fail(s.at, needsCheckout, "%s has no deployed image, and cannot be built from the stored project", s.Name)
+		return true
+	default:
+		return false
+	}
+	if lacksSources {
+		t.noteKept(maker.at.in("build"), t.relative(dockerfileOf(c)), "image")
+	} else if wanted {
+		t.KeptBuilds = append(t.KeptBuilds, s.Name)
+	}
+	return true
+}
+
+// keepArchive lets a service keep its deployed image if the archive that it came from is missing.
+func (t *translator) keepArchive(s *service, archive string) {
+	t.kindOf(archive) // so that the next deployment knows of it
+	if _, isKept := t.project.keptPath(archive); isKept && t.keepPackages(s.name) {
+		t.noteKept(s.at.in("image"), s.Image, "image")
+	}
+}
+
+// ForEver is the entry of Model.KeepImages for an image whose tag is never looked up again.
+const ForEver = time.Duration(math.MaxInt64)
+
+// keepsImage returns for how long the pull_policy keeps a deployed image.
 func (t *translator) keepsImage(s *service) time.Duration {
-	const forEver = time.Duration(math.MaxInt64)
+	if t.project.KeepsImages && slices.Contains([]string{"", types.PullPolicyMissing, types.PullPolicyIfNotPresent}, s.PullPolicy) {
+		return ForEver
+	}
 	_, tag, _ := strings.Cut(path.Base(s.Image), ":")
 	if s.PullPolicy == types.PullPolicyMissing || s.PullPolicy == types.PullPolicyIfNotPresent {
 		if tag != "" && tag != "latest" {
-			return forEver
+			return ForEver
 		}
 		if s.Build == nil {
 			t.warn(s.at.in("pull_policy"), "To keep a version, write its tag.", "each deploy looks up the tag latest, as the Compose specification says")
@@ -145,12 +187,17 @@ func (t *translator) dockerfile(at place, c *types.BuildConfig) string {
 	if c.DockerfileInline != "" || isRemote(c.Context) {
 		return c.Dockerfile
 	}
-	file := joined(c.Context, c.Dockerfile)
-	if c.Dockerfile == "Dockerfile" {
-		file = cmp.Or(firstIn(c.Context, []string{"Dockerfile", "dockerfile", "Containerfile"}), file)
-	}
+	file := dockerfileOf(c)
 	if !isFile(file) {
 		t.fail(at, "Correct context or dockerfile.", "%s does not exist", t.relative(file))
+	}
+	return file
+}
+
+func dockerfileOf(c *types.BuildConfig) string {
+	file := joined(c.Context, c.Dockerfile)
+	if c.Dockerfile == "Dockerfile" {
+		return cmp.Or(firstIn(c.Context, []string{"Dockerfile", "dockerfile", "Containerfile"}), file)
 	}
 	return file
 }

@@ -98,7 +98,9 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
 	var names []*yaml.Node
 	for _, item := range items(p.docs.value(doc.root, "include")) {
-		names = append(names, items(cmp.Or(p.docs.value(item, "path"), item))...)
+		paths := items(cmp.Or(p.docs.value(item, "path"), item))
+		names = append(names, paths...)
+		p.noteIncludedEnvFiles(doc, item, paths, dir, env)
 	}
 	if services := p.docs.value(doc.root, "services"); services != nil {
 		for _, s := range services.Content {
@@ -109,11 +111,41 @@ func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
 		name, _ := template.Substitute(n.Value, env.Resolve) // the loader reports that error, and a missing file
 		if file := joined(dir, name); isRemote(name) {
 			p.add(config.SeverityError, rangeOf(doc.file, n), "Download it into the project.", "only local files can be included")
+		} else if !p.mayInclude(file) {
+			p.add(config.SeverityError, rangeOf(doc.file, n), needsCheckout, "a stored project cannot include a file by its absolute path")
 		} else if name != "" && isFile(file) {
 			p.readDocument(file, filepath.Dir(file), env)
 		}
 	}
 	p.docs.all = append(p.docs.all, doc)
+}
+
+const needsCheckout = "Deploy from a checkout of the project."
+
+// noteIncludedEnvFiles finds the env files that the loader will read for an item of include.
+func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*yaml.Node, dir string, env types.Mapping) {
+	path := func(n *yaml.Node) string {
+		name, _ := template.Substitute(n.Value, env.Resolve) // the loader reports that error
+		return absolute(joined(dir, name))
+	}
+	var files []string
+	for _, n := range items(p.docs.value(item, "env_file")) {
+		files = append(files, path(n))
+	}
+	switch own := p.docs.value(item, "project_directory"); {
+	case len(files) > 0:
+	case own != nil:
+		files = append(files, filepath.Join(path(own), ".env"))
+	case len(paths) > 0:
+		files = append(files, filepath.Join(filepath.Dir(path(paths[0])), ".env"))
+	}
+	for _, file := range files {
+		if !p.mayInclude(file) {
+			p.add(config.SeverityError, rangeOf(doc.file, item), needsCheckout, "a stored project cannot include an env file by its absolute path")
+		} else if !slices.Contains(p.includedEnvFiles, file) {
+			p.includedEnvFiles = append(p.includedEnvFiles, file)
+		}
+	}
 }
 
 func isRemote(name string) bool {

@@ -3,7 +3,6 @@ package compose
 import (
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -24,11 +23,12 @@ func (t *translator) resolveEntry(e *entry) {
 		e.values["files"] = t.servedPackage(e.at.in("files"), filepath.Clean(joined(t.project.Dir, dir)))
 	}
 	if file, ok := e.values["upstream_ca"].(string); ok && !strings.Contains(file, "-----BEGIN") {
-		text, err := textfile.ReadFile(joined(t.project.Dir, file), textfile.MaxSetting)
+		path := joined(t.project.Dir, file)
+		text, err := t.readSmallFile(e.at.in("upstream_ca"), path, func(path string) ([]byte, error) { return textfile.ReadFile(path, textfile.MaxSetting) })
 		if err != nil {
 			t.fail(e.at.in("upstream_ca"), "Name a file with certificates as PEM.", "%v", err)
 		}
-		e.values["upstream_ca"] = string(text)
+		e.values["upstream_ca"] = t.remember(path, text)
 	}
 	if address, ok := e.values["forward_auth"].(string); ok {
 		t.resolveAuth(e, address)
@@ -38,7 +38,7 @@ func (t *translator) resolveEntry(e *entry) {
 // servedPackage returns the name of the package with a directory's files.
 func (t *translator) servedPackage(at place, dir string) string {
 	shown := t.relative(dir)
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+	if t.kindOf(dir) != directoryPath {
 		t.fail(at, "Write files: ./public. The files of a volume or an image need a service that serves them.", "%s is no directory", shown)
 		return ""
 	}

@@ -35,6 +35,10 @@ type Options struct {
 	Profiles []string
 	Environ  []string // as from os.Environ
 	Implied  string   // the text to take for the Compose file, if Dir has none
+	// Services are those that a command names. As in Docker, that enables their profiles.
+	Services []string
+	// Deployed is the project's last deployment, if there is one and a cluster was asked.
+	Deployed *Deployed
 }
 
 // Project is a Compose project that was read.
@@ -46,6 +50,10 @@ type Project struct {
 	Imports bool
 	// SecondCopy gives all data second_copy, unless the file says otherwise.
 	SecondCopy bool
+	// KeepsImages makes missing the default pull_policy, as in Docker. KeepsBuilds keeps deployed images instead of building them.
+	KeepsImages, KeepsBuilds bool
+	// Selection says which services the model takes from the files. The others stay as they are deployed.
+	Selection Selection
 
 	report
 	Dir    string       // absolute
@@ -55,6 +63,19 @@ type Project struct {
 	variables *variables
 	envFiles  []string // all that were read
 	givenName string   // by the environment
+
+	main             []string // the files that are merged
+	profiles         []string // that the command has enabled
+	shell            types.Mapping
+	readEnvs         []readEnv
+	namedEnvFiles    []string // by the command
+	includedEnvFiles []string // absolute; they need not exist
+	withoutReplicas  []string // the services with a scale of 0
+
+	deployed    deployment
+	secrets     map[string]string // those of the cluster that were read, by name
+	fromCluster bool              // there is no checkout: see LoadStored
+	storedRoot  string            // the temporary directory of LoadStored
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
@@ -70,38 +91,52 @@ func firstIn(dir string, names []string) string {
 }
 
 // Load reads a project. Translate reports its mistakes.
-func Load(ctx context.Context, opts Options) (p *Project) {
+func Load(ctx context.Context, opts Options) *Project {
+	p := newProject(opts.Deployed)
+	if len(opts.Files) > 0 {
+		opts.Dir = filepath.Dir(opts.Files[0])
+	}
+	p.read(ctx, opts)
+	return p
+}
+
+func newProject(deployed *Deployed) *Project {
 	logrus.SetOutput(io.Discard) // the loader's warnings have no lines, and may quote a part of a password
-	p = &Project{report: report{docs: &documents{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariables()}
+	p := &Project{report: report{docs: &documents{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariables(),
+		secrets: map[string]string{}}
+	p.useDeployed(deployed)
+	return p
+}
+
+func (p *Project) read(ctx context.Context, opts Options) {
 	defer func() {
 		if cause := recover(); cause != nil { // the loader asserts some types before it validates them
 			p.fail(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
 		}
 	}()
-	if len(opts.Files) > 0 {
-		opts.Dir = filepath.Dir(opts.Files[0])
-	}
 	p.Dir = absolute(opts.Dir)
 	if p.implied = opts.Implied; p.implied != "" {
 		opts.Files = []string{impliedFile}
 	}
-	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" {
+	p.namedEnvFiles = opts.EnvFiles
+	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
 		opts.EnvFiles = []string{dotEnv}
 	}
+	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
 	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.environment(opts, false)}
 	p.givenName = details.Environment[consts.ComposeProjectName]
-	for _, file := range p.files(opts, details.Environment) {
+	p.main, p.profiles = p.files(opts, details.Environment), opts.Profiles
+	for _, file := range p.main {
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.readDocument(file, opts.Dir, details.Environment)})
 	}
 	if p.diagnostics.HasErrors() {
-		return p
+		return
 	}
 	p.variables.secret, p.variables.plain = p.docs.list(extensionKey, "secrets"), p.docs.list(extensionKey, "plain")
 	details.Environment = p.environment(opts, true)
-	if err := p.load(ctx, details, opts.Profiles); err != nil {
+	if err := p.load(ctx, details, opts.Profiles, opts.Services); err != nil {
 		p.loaderError(err)
 	}
-	return p
 }
 
 // System returns the name of the project's system. That may be known even if the project has mistakes or lacks values.
@@ -110,7 +145,7 @@ func (p *Project) System() (name string, known bool) {
 		return modelName(p.spec.Name), true
 	}
 	name = cmp.Or(p.givenName, p.docs.text(p.docs.written(place{"name"})), filepath.Base(p.Dir))
-	return modelName(cmp.Or(loader.NormalizeProjectName(name), "default")), !strings.Contains(name, "$")
+	return SystemName(name), !strings.Contains(name, "$")
 }
 
 // files returns the files to merge. As in Docker, only a directory brings its override file along.
@@ -133,9 +168,12 @@ func (p *Project) files(opts Options, env types.Mapping) (files []string) {
 	return []string{FileIn(opts.Dir)}
 }
 
-func (p *Project) load(ctx context.Context, details types.ConfigDetails, profiles []string) error {
+func (p *Project) load(ctx context.Context, details types.ConfigDetails, profiles, services []string) error {
 	if len(profiles) == 0 {
 		profiles = strings.Fields(strings.ReplaceAll(details.Environment[consts.ComposeProfiles], ",", " "))
+	}
+	for _, service := range services {
+		profiles = slices.Concat(profiles, p.docs.list("services", service, "profiles"))
 	}
 	name := details.Environment[consts.ComposeProjectName]
 	var used *loader.Options
@@ -163,6 +201,7 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		s := p.spec.Services[name]
 		if s.GetScale() == 0 {
 			delete(p.spec.Services, name)
+			p.withoutReplicas = append(p.withoutReplicas, modelName(name))
 			continue
 		}
 		s.Environment = p.serviceEnvironment(&s)

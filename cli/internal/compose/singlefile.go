@@ -12,7 +12,7 @@ import (
 // arrive. The others are data, and lie in a volume.
 func (t *translator) singleFile(s *service, m mount) {
 	shown := t.relative(m.Source)
-	_, private := t.readPrivate(m.Source)
+	_, private := t.readPrivate(m.at, m.Source)
 	switch {
 	case private && !m.ReadOnly:
 		t.warn(m.at, "Add :ro. If the program must write to it, mount its directory.", "%s is mounted read-only, and each deploy brings its edits", shown)

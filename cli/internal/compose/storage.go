@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/image"
-	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Prefixes of the services that hold files. They are always there, so that no new service can rename a volume.
@@ -53,7 +51,11 @@ func (t *translator) mountsOf(s *service) []mount {
 		at := s.at.in("volumes", v.Target)
 		t.plain(at, v.Source)
 		v.ReadOnly = v.ReadOnly || s.onlyReads(v)
-		s.mounts = append(s.mounts, t.throughDriver(mount{ServiceVolumeConfig: v, at: at}))
+		m := t.throughDriver(mount{ServiceVolumeConfig: v, at: at})
+		if m.Type == types.VolumeTypeBind {
+			m.Source = t.project.asInCheckout(m.Source, t.writtenSource(m))
+		}
+		s.mounts = append(s.mounts, m)
 	}
 	for _, from := range s.VolumesFrom {
 		name, mode, _ := strings.Cut(from, ":")
@@ -89,10 +91,14 @@ func (t *translator) imageVolumes(s *service) []string {
 
 // inProject reports whether a bind mount means files of this machine, not of the node.
 func (t *translator) inProject(m mount) bool {
-	item := t.docs.written(m.at)
-	written := t.docs.text(cmp.Or(t.docs.value(item, "source"), item))
 	_, inside := below(t.project.Dir, m.Source)
-	return strings.HasPrefix(cmp.Or(m.device, written), ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
+	return strings.HasPrefix(t.writtenSource(m), ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
+}
+
+// writtenSource returns a text that begins with the source of a bind mount, as the file has it.
+func (t *translator) writtenSource(m mount) string {
+	item := t.docs.written(m.at)
+	return cmp.Or(m.device, t.docs.text(cmp.Or(t.docs.value(item, "source"), item)))
 }
 
 func isFile(path string) bool { return firstIn("", []string{path}) != "" }
@@ -100,7 +106,7 @@ func isFile(path string) bool { return firstIn("", []string{path}) != "" }
 func (t *translator) findWritable() {
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {
-			if m.Type == types.VolumeTypeBind && !m.ReadOnly && t.inProject(m) && !isFile(m.Source) {
+			if m.Type == types.VolumeTypeBind && !m.ReadOnly && t.inProject(m) && !t.isFile(m.Source) {
 				t.writable = append(t.writable, filepath.Clean(m.Source))
 			}
 		}
@@ -219,15 +225,14 @@ func (t *translator) storeName(prefix, file string) string {
 
 func (t *translator) projectMount(s *service, m mount) {
 	shown := t.relative(m.Source)
-	if isFile(m.Source) {
+	if t.isFile(m.Source) {
 		t.singleFile(s, m)
 		return
 	}
-	_, err := os.Stat(m.Source)
-	switch {
-	case err != nil && m.Bind != nil && !bool(m.Bind.CreateHostPath):
+	switch missing := t.kindOf(m.Source) == missingPath; {
+	case missing && m.Bind != nil && !bool(m.Bind.CreateHostPath):
 		t.fail(m.at, "Create it, or correct the path.", "%s does not exist", shown)
-	case err != nil && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
+	case missing && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
 		t.warn(m.at, "If you mean a file, create it first.", "%s does not exist, and becomes an empty directory", shown)
 	}
 	for _, dir := range t.writable { // the outermost comes first
@@ -245,12 +250,12 @@ func (t *translator) projectMount(s *service, m mount) {
 // files mounts a file or a directory of this machine to read.
 func (t *translator) files(at place, source, target string) {
 	shown := t.relative(source)
-	if _, err := os.Stat(source); err != nil {
+	if t.kindOf(source) == missingPath {
 		t.fail(at, "Create it, or correct the path.", "%s does not exist", shown)
 		return
 	}
-	if raw, private := t.readPrivate(source); private {
-		t.content(at, target, t.withSecrets(at, t.variables.tokenFor("file", strings.TrimLeft(shown, "./"), string(raw))), nil)
+	if raw, private := t.readPrivate(at, source); private {
+		t.content(at, target, t.withSecrets(at, t.remember(source, t.variables.tokenFor(fileScope, strings.TrimLeft(shown, "./"), raw))), nil)
 		return
 	}
 	name := t.storeName(filesPackage, source)
@@ -258,17 +263,21 @@ func (t *translator) files(at place, source, target string) {
 		name = withHash(name, shown)
 	}
 	inside := "${package." + t.addStore(shown, &store{at: at, name: name, path: source}).name + "}"
-	if isFile(source) {
+	if t.isFile(source) {
 		inside += hcltext.Escape("/" + filepath.Base(source))
 	}
 	t.block(at, "mount", target, func() { t.set(at, "source", expression(`"`+inside+`"`)) })
 }
 
 // readPrivate returns a file that must travel as a secret.
-func (t *translator) readPrivate(file string) (raw []byte, private bool) {
-	raw, err := readRegular(file, state.MaxSecret)
-	return raw, err == nil && (slices.Contains(t.privateFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || bytes.Contains(raw, []byte("PRIVATE KEY-----")))
+func (t *translator) readPrivate(at place, file string) (raw string, private bool) {
+	raw, err := t.readSmallFile(at, file, readSecretFile)
+	_, isKept := t.project.keptPath(file) // then it has content only if it was private
+	return raw, err == nil && (isKept || slices.Contains(t.privateFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || strings.Contains(raw, "PRIVATE KEY-----"))
 }
+
+// fileScope is put before the name of the secret that a mounted file becomes.
+const fileScope = "file"
 
 func (t *translator) content(at place, target string, text expression, mode *types.FileMode) {
 	t.block(at, "mount", target, func() {
@@ -293,10 +302,11 @@ func (t *translator) secretText(name string) string {
 	case bool(s.External):
 		return t.variables.add(password{name: t.plain(at, s.Name)})
 	case s.File != "":
-		raw, err := readRegular(s.File, state.MaxSecret)
-		if s.Content = string(raw); err != nil {
+		raw, err := t.readSmallFile(at.in("file"), s.File, readSecretFile)
+		if err != nil {
 			t.fail(at.in("file"), "Correct that, or write external: true and set the secret in the cluster.", "%v", err)
 		}
+		return t.remember(s.File, t.variables.tokenFor("", name, raw))
 	case s.Content == "":
 		t.fail(at.in("environment"), "Set it in .env.", "the variable %s is not set", s.Environment)
 	}
@@ -323,15 +333,10 @@ func (t *translator) configMount(at place, ref types.FileReferenceConfig) {
 func (t *translator) store(s *store) {
 	t.block(s.at, "service", s.name, func() {
 		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
-		t.warnOfDirectory(s)
-		entries, err := os.ReadDir(s.path)
-		switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
-		case imported:
-			t.noteData(s, len(entries) > 0 || os.IsPermission(err))
-		case os.IsPermission(err):
-			t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
-		case len(entries) > 0 || !s.isVolume || isFile(s.path):
-			t.storeFiles(s)
+		if _, isKept := t.project.keptPath(s.path); s.path != "" && (isKept || t.project.fromCluster) {
+			t.storeDeployedFiles(s)
+		} else {
+			t.storeLocalFiles(s)
 		}
 		if s.isVolume {
 			t.block(s.at, "state", "", func() { t.policy(s.ofServer, s.policy...) })
@@ -339,15 +344,44 @@ func (t *translator) store(s *store) {
 	})
 }
 
-func (t *translator) storeFiles(s *store) {
+func (t *translator) storeLocalFiles(s *store) {
+	t.warnOfDirectory(s)
+	entries, err := os.ReadDir(s.path)
+	switch imported := t.project.Imports && s.isVolume && !isFile(s.path); {
+	case imported:
+		t.noteData(s, len(entries) > 0 || os.IsPermission(err))
+	case os.IsPermission(err):
+		t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
+	case isFile(s.path):
+		t.writePackage(s)
+	case len(entries) > 0 || !s.isVolume:
+		t.writePackage(s)
+		t.omitPrivate(s)
+	}
+}
+
+// storeDeployedFiles is storeLocalFiles for a path that is missing on this machine.
+func (t *translator) storeDeployedFiles(s *store) {
+	switch {
+	case t.project.Imports && s.isVolume && !t.isFile(s.path):
+		t.noteData(s, false)
+	case t.keepPackages(s.name):
+		t.writePackage(s)
+		if !s.isVolume {
+			t.noteKept(s.at, t.relative(s.path), "content")
+		}
+	case !s.isVolume || t.isFile(s.path):
+		t.fail(s.at, "Create it, or correct the path.", "%s does not exist", t.relative(s.path))
+	}
+}
+
+func (t *translator) writePackage(s *store) {
 	location, inside := below(t.project.Dir, s.path)
 	if !inside {
 		location = path.Join(s.name, filepath.Base(s.path))
 		t.Outside[location] = s.path
 	}
-	if t.set(s.at, "package", t.relative(filepath.Join(t.project.Dir, location))); isFile(s.path) {
+	if t.set(s.at, "package", t.relative(filepath.Join(t.project.Dir, location))); t.isFile(s.path) {
 		t.set(s.at, "unpack", false)
-		return
 	}
-	t.omitPrivate(s)
 }

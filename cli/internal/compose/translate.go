@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/compose-spec/compose-go/v2/loader"
+
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
@@ -28,6 +30,12 @@ type Model struct {
 	KeepImages  map[string]time.Duration // as in client.Model
 	Data        map[string]Data          // by the service of a volume
 	Anonymous   []string                 // the volumes that have no name, as "PATH of SERVICE"
+	// KeptPackages is as in client.Model.KeepPackages.
+	KeptPackages map[string]map[string]string
+	// KeptBuilds names the services that keep their image only because of Project.KeepsBuilds.
+	KeptBuilds []string
+	// Selected names the containers that the model takes from the files, if it leaves others as they are or leaves them out.
+	Selected []string
 
 	// These are by the Location of a package.
 	Builds  map[string]*Build
@@ -37,6 +45,11 @@ type Model struct {
 	omitted []string                                     // what to write into ignore files to the same effect
 	project *Project
 	origins []place // of each line
+
+	// These are for Stored.
+	paths       map[string]seenPath
+	builtTags   map[string]string
+	secretNames map[password]string
 }
 
 // translator writes one Model.
@@ -56,7 +69,8 @@ type translator struct {
 // Translate makes the model. images has what is known of the services' images, by their names in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
 	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
-		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{}}
+		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
+		KeptPackages: map[string]map[string]string{}, paths: map[string]seenPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
 	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics)}, variables: p.variables,
 		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}}
 	if p.spec != nil {
@@ -67,6 +81,9 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 	}
 	if !t.diagnostics.HasErrors() {
 		t.checkMirror()
+	}
+	if !t.diagnostics.HasErrors() {
+		t.applySelection()
 	}
 	for _, d := range t.diagnostics {
 		d.Summary, d.Hint = p.variables.named(d.Summary), p.variables.named(d.Hint)
@@ -157,6 +174,14 @@ func modelName(name string) string {
 		return withHash(out, name)
 	}
 	return out
+}
+
+// ServiceName returns the name that a service of a Compose file has in the cluster.
+func ServiceName(written string) string { return modelName(written) }
+
+// SystemName returns the system of a project with the given name.
+func SystemName(project string) string {
+	return modelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
 }
 
 func withHash(name, of string) string {
@@ -291,6 +316,7 @@ func (t *translator) secret(at place, token string) string {
 		name = fmt.Sprintf("%s-%d", first, n)
 	}
 	t.Secrets[name] = pw.value
+	t.secretNames[pw] = name
 	return "secret." + name
 }
 

@@ -39,12 +39,13 @@ type variables struct {
 	mark          string
 	token         *regexp.Regexp
 	passwords     []password
-	expanded      int // bytes
+	expanded      int             // bytes
+	used          map[string]bool // the variables that were looked up
 }
 
 func newVariables() *variables {
 	mark := "secret" + strings.ToLower(rand.Text())
-	return &variables{mark: mark, token: regexp.MustCompile(mark + `(\d+)x`)}
+	return &variables{mark: mark, used: map[string]bool{}, token: regexp.MustCompile(mark + `(\d+)x`)}
 }
 
 func (v *variables) isPassword(name, value string) bool {
@@ -111,7 +112,11 @@ func (p *Project) substitute(text string, lookup template.Mapping) (string, erro
 	unset := map[string]bool{}
 	out, err := template.Substitute(text, func(name string) (string, bool) {
 		value, ok := lookup(name)
+		if !ok {
+			value, ok = p.includedValue(name)
+		}
 		unset[name] = !ok
+		p.variables.used[name] = true
 		return p.variables.conceal("", name, p.expand(value)), ok
 	})
 	for _, name := range withoutDefault(text) {
@@ -140,14 +145,41 @@ func (p *Project) environment(opts Options, concealed bool) types.Mapping {
 			shell[name] = p.variables.conceal("", name, value)
 		}
 	}
+	if p.fromCluster {
+		shell = p.restoreEnv(p.deployed.Shell, nil, shell)
+	}
 	for _, path := range opts.EnvFiles {
-		if file := p.readEnvFile(nil, path); concealed {
+		before := env
+		isNewFile := p.fromCluster && slices.Contains(p.namedEnvFiles, path)
+		if kept, ok := p.keptEnvFile(path, forProject, ""); ok && !isNewFile {
+			env = p.restoreEnv(kept.Values, shell, env)
+		} else if file := p.readEnvFile(nil, path); concealed {
 			env = p.concealedEnv(file, shell, env)
 		} else {
 			env = p.parseEnv(file, shell, env)
 		}
+		switch {
+		case isNewFile: // it overrides all stored variables, and is not a file of the project
+			maps.Copy(shell, changedValues(before, env))
+		case concealed:
+			p.readEnvs = append(p.readEnvs, readEnv{path: absolute(path), use: forProject, values: changedValues(before, env)})
+		}
 	}
-	return shell.Merge(env)
+	if !concealed {
+		return shell.Merge(env)
+	}
+	p.shell = shell.Merge(p.unsetSecrets(shell.Clone().Merge(env)))
+	return p.shell.Clone().Merge(env)
+}
+
+// changedValues returns the variables that an env file has added or changed.
+func changedValues(before, after types.Mapping) types.Mapping {
+	changed := after.Clone()
+	maps.DeleteFunc(changed, func(name, value string) bool {
+		earlier, wasSet := before[name]
+		return wasSet && earlier == value
+	})
+	return changed
 }
 
 type envFile struct {
@@ -176,6 +208,7 @@ func (p *Project) parseEnv(file envFile, outer, earlier types.Mapping) types.Map
 				env[name] = value
 			} else if value, ok := outer[name]; ok {
 				env[name] = value
+				p.variables.used[name] = true
 			}
 		}
 		return env
@@ -186,6 +219,7 @@ func (p *Project) parseEnv(file envFile, outer, earlier types.Mapping) types.Map
 			value, ok = env[name]
 		}
 		unset[name] = unset[name] || !ok
+		p.variables.used[name] = true
 		return p.expand(value), ok
 	}, "")
 	if err != nil {
@@ -225,6 +259,7 @@ func (p *Project) concealedEnv(file envFile, outer, earlier types.Mapping) types
 // serviceEnvironment merges env_file and environment.
 func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.MappingWithEquals {
 	at, given, env := place{"services", s.Name}, s.Environment.ToMapping(), types.Mapping{}
+	maps.Copy(p.variables.used, p.passedOn(s.Environment))
 	for name, value := range given {
 		if !p.variables.isPassword(name, value) {
 			continue
@@ -235,20 +270,34 @@ func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.MappingWithEq
 		}
 	}
 	for _, f := range s.EnvFiles {
-		if !bool(f.Required) && !isFile(f.Path) {
+		before := env
+		switch kept, isKept := p.keptEnvFile(f.Path, forService, s.Name); {
+		case isKept:
+			env = p.restoreEnv(kept.Values, p.shell, env)
+			p.envFiles = append(p.envFiles, f.Path)
+		case !bool(f.Required) && (p.fromCluster || !isFile(f.Path)):
 			continue
+		case p.fromCluster:
+			p.fail(at.in("env_file"), "Deploy from a checkout that has it.", "the last deployment did not read %s", p.stored(f.Path))
+		default:
+			env = p.concealedEnv(p.serviceEnvFile(s, f), p.spec.Environment.Clone().Merge(given), env)
 		}
-		file := p.readEnvFile(at.in("env_file"), f.Path)
-		if file.raw = f.Format == "raw"; !file.raw && f.Format != "" {
-			p.fail(at.in("env_file", "format"), "Write raw, or remove it.", "an env file cannot have the format %q", f.Format)
-		}
-		if f.Path != filepath.Join(p.Dir, ".env") {
-			file.scope = s.Name
-		}
-		env = p.concealedEnv(file, p.spec.Environment.Clone().Merge(given), env)
+		p.readEnvs = append(p.readEnvs, readEnv{path: f.Path, use: forService, service: s.Name, values: changedValues(before, env)})
 	}
 	maps.DeleteFunc(env, func(name, _ string) bool { _, overridden := s.Environment[name]; return overridden })
 	return given.Merge(env).ToMappingWithEquals()
+}
+
+func (p *Project) serviceEnvFile(s *types.ServiceConfig, f types.EnvFile) envFile {
+	at := place{"services", s.Name, "env_file"}
+	file := p.readEnvFile(at, f.Path)
+	if file.raw = f.Format == "raw"; !file.raw && f.Format != "" {
+		p.fail(at.in("format"), "Write raw, or remove it.", "an env file cannot have the format %q", f.Format)
+	}
+	if f.Path != filepath.Join(p.Dir, ".env") {
+		file.scope = s.Name
+	}
+	return file
 }
 
 var notInSecretName = pattern(`^[^A-Za-z]+|[^\w-]+`)

@@ -1,0 +1,231 @@
+package compose
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// What a checkout lacks of the last deployment keeps its deployed value. This file has that rule for variables, and
+// deployed_paths.go has it for files.
+
+// Deployed is the last deployment of a project.
+type Deployed struct {
+	api.DeployedProject
+	// Secret returns the present value of one of the system's secrets; "" if there is no such secret.
+	Secret func(name string) (string, error)
+}
+
+// deployment is a Deployed with its inputs decoded. The zero value is that of a project that was never deployed.
+type deployment struct {
+	Deployed
+	inputs
+}
+
+func (p *Project) useDeployed(d *Deployed) {
+	if d == nil {
+		return
+	}
+	p.deployed.Deployed = *d
+	if d.Project == nil || len(d.Project.Inputs) == 0 {
+		return
+	}
+	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.inputs); err != nil {
+		p.add(config.SeverityWarning, config.Range{}, "", fmt.Sprintf("the variables of generation %d cannot be read: %v", d.Generation, err))
+	}
+}
+
+func (in *inputs) replacePasswords(value storedValue, with func(storedPassword) string) string {
+	return storedToken().ReplaceAllStringFunc(string(value), func(token string) string {
+		i, _ := strconv.Atoi(strings.Trim(token, "\x00")) // the pattern allows only what fits
+		if i >= len(in.Passwords) {
+			return ""
+		}
+		return with(in.Passwords[i])
+	})
+}
+
+// restore returns a deployed value with tokens for its passwords. One that is a variable of the shell has the shell's value.
+func (p *Project) restore(value storedValue, shell types.Mapping) string {
+	return p.deployed.replacePasswords(value, func(stored storedPassword) string {
+		pw := password{stored.Scope, stored.Name, string(stored.Value)}
+		if own, isSet := shell[stored.Name]; isSet && stored.Scope == "" {
+			return p.variables.conceal("", stored.Name, own)
+		}
+		if stored.Secret != "" {
+			pw.value = p.deployedSecret(stored.Secret)
+		}
+		if pw.value == "" {
+			p.fail(nil, "Set "+stored.Name+", or restore the file that has it.", "the secret %s of the last deployment does not exist any more", stored.Secret)
+		}
+		return p.variables.add(pw)
+	})
+}
+
+func (p *Project) deployedSecret(name string) string {
+	if value, known := p.secrets[name]; known {
+		return value
+	}
+	value, err := p.deployed.Secret(name)
+	if err != nil { // to go on would replace the password
+		p.fail(nil, "Try again.", "the secret %s cannot be read: %v", name, err)
+	}
+	p.secrets[name] = strings.TrimRight(value, "\r\n")
+	return p.secrets[name]
+}
+
+// isMissing reports whether this machine lacks a file of the project. Without a checkout it lacks all, so that a stored
+// project cannot make the command send other files of this machine.
+func (p *Project) isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return p.fromCluster || os.IsNotExist(err)
+}
+
+// keptEnvFile returns the deployed variables of an env file that is missing. service is "" unless use is forService.
+func (p *Project) keptEnvFile(path string, use envFileUse, service string) (kept storedEnvFile, ok bool) {
+	if !p.isMissing(path) {
+		return kept, false
+	}
+	for _, file := range p.deployed.EnvFiles {
+		if file.Path == p.stored(path) && file.Use == use && (!ok || file.Service == service) { // a new service takes those of another
+			kept, ok = file, true
+		}
+	}
+	if ok && !p.fromCluster && len(kept.Values) > 0 {
+		p.add(config.SeverityWarning, config.Range{}, "To do without them, create it as an empty file.",
+			fmt.Sprintf("%s is missing here, so its variables keep the values of generation %d", kept.Path, p.deployed.Generation))
+	}
+	return kept, ok
+}
+
+// withMissingEnvFiles adds the project's env files of the last deployment that are missing, unless the command names others.
+func (p *Project) withMissingEnvFiles(files []string, named bool) []string {
+	if named && !p.fromCluster {
+		return files
+	}
+	var all []string
+	for _, file := range p.deployed.EnvFiles {
+		path := joined(p.Dir, filepath.FromSlash(file.Path))
+		if file.Use == forProject && p.isMissing(path) {
+			all = append(all, path)
+		}
+	}
+	if named {
+		return append(all, files...)
+	}
+	return append(files, all...)
+}
+
+// restoreEnv returns earlier with the deployed variables of a file.
+func (p *Project) restoreEnv(values storedValues, shell, earlier types.Mapping) types.Mapping {
+	env := earlier.Clone()
+	for _, name := range state.SortedKeys(values) {
+		env[name] = p.restore(values[name], shell)
+		p.variables.used[name] = true // other variables of the file may have been made from it
+	}
+	return env
+}
+
+var (
+	secretReference = pattern(`\bsecret\.(\w+)[^\w-]`)
+	anyReference    = pattern(`\$\$|\$(\w+)|\$\{(\w+)(:?[-+])?`)
+)
+
+// unsetSecrets returns the deployed values of the passwords that env lacks, and that the files use without a default.
+func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
+	texts := slices.Collect(maps.Values(p.Source.Files))
+	required, optional := map[string]bool{}, map[string]bool{}
+	for _, text := range texts {
+		for _, found := range anyReference().FindAllSubmatch(text, -1) {
+			if name := string(found[1]) + string(found[2]); len(found[3]) > 0 {
+				optional[name] = true
+			} else {
+				required[name] = true
+			}
+		}
+	}
+	kept := types.Mapping{}
+	for name, value := range p.deployedPasswords(required) {
+		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // environment and secrets can name a variable without a dollar sign
+		_, isSet := env[name]
+		if isSet || !required[name] && (optional[name] || !slices.ContainsFunc(texts, word.Match)) {
+			continue
+		}
+		kept[name] = p.restore(value, nil)
+		p.add(config.SeverityWarning, config.Range{}, "To empty it, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
+	}
+	return kept
+}
+
+// deployedPasswords returns the project's variables that were passwords in the last deployment.
+func (p *Project) deployedPasswords(required map[string]bool) storedValues {
+	d, all := &p.deployed, storedValues{}
+	if d.Project == nil { // an earlier release has deployed it, and named each secret after its variable
+		for _, found := range secretReference().FindAllStringSubmatch(d.Model, -1) {
+			if name := found[1]; required[name] {
+				d.Passwords = append(d.Passwords, storedPassword{Name: name, Secret: name})
+				all[name] = storedValue(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
+			}
+		}
+		return all
+	}
+	for _, file := range d.EnvFiles {
+		if file.Use == forProject {
+			maps.Copy(all, file.Values)
+		}
+	}
+	maps.Copy(all, d.Shell)
+	maps.DeleteFunc(all, func(name string, value storedValue) bool {
+		return !storedToken().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
+	})
+	return all
+}
+
+// includedValue returns the deployed value of a variable that only the missing env file of an included project has set.
+func (p *Project) includedValue(name string) (value string, ok bool) {
+	for _, path := range p.includedEnvFiles {
+		file, kept := p.keptEnvFile(path, forInclude, "")
+		stored, has := file.Values[name]
+		if !kept || !has || p.fromCluster { // the loader has read those of a stored project
+			continue
+		}
+		next := p.restore(stored, nil)
+		if ok && next != value {
+			p.fail(nil, "Restore them, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
+		}
+		value, ok = cmp.Or(value, next), true
+	}
+	return value, ok
+}
+
+// includedEnvs returns the variables of the included projects. The loader reads their files, and does not say what it found.
+func (p *Project) includedEnvs() (all []readEnv) {
+	for _, path := range p.includedEnvFiles {
+		file := readEnv{path: path, use: forInclude}
+		if kept, ok := p.keptEnvFile(path, forInclude, ""); ok {
+			file.values = p.restoreEnv(kept.Values, nil, types.Mapping{})
+		} else if text, err := readText(path); err == nil && !p.fromCluster {
+			file.values = p.parseEnv(envFile{path: path, text: text}, p.spec.Environment, types.Mapping{})
+			for name, value := range file.values {
+				file.values[name] = p.variables.conceal("", name, value)
+			}
+		} else {
+			continue
+		}
+		all = append(all, file)
+	}
+	return all
+}
