@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -17,6 +18,8 @@ const (
 	startKind   = api.KindStart
 	scaleKind   = api.KindScale
 )
+
+const allServices = "Without a service, the command acts on all services of the project in the current directory, or of --system."
 
 func (op *operation) adjusts() bool {
 	return slices.Contains([]string{runKind, restartKind, stopKind, startKind, scaleKind}, op.kind)
@@ -35,6 +38,11 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 		if err := op.sureOfSystem(cmd.Context(), cmd, op.client, op.req.Services); err != nil {
 			return err
 		}
+		if len(op.req.Services) == 0 {
+			if nothing, err := op.chooseAllServices(cmd); nothing || err != nil {
+				return err
+			}
+		}
 		return op.execute(cmd.Context())
 	}
 	op.waitFlags(cmd)
@@ -42,20 +50,51 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 	return cmd
 }
 
+// chooseAllServices makes a command without services act on the whole system, as in Docker. nothing is true if no service fits.
+func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err error) {
+	if !cmd.Flags().Changed("system") { // in a wrong directory, the default system would be hit
+		return false, usagef("for all services, run it in the project's directory, or add --system NAME", "%s needs a service", cmd.Name())
+	}
+	status, err := op.client.Status(cmd.Context(), op.req.System, false)
+	if err != nil {
+		return false, err
+	}
+	for _, in := range status.Instances {
+		staysStopped := op.kind == restartKind && (in.StoppedBy != "" || in.Container == types.Job)
+		if isProgram(in) && !in.Obsolete && !staysStopped && !slices.Contains(op.req.Services, in.Service) {
+			op.req.Services = append(op.req.Services, in.Service)
+		}
+	}
+	switch {
+	case len(op.req.Services) > 0:
+		return false, nil
+	case op.kind == startKind:
+		return true, &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy it: isonomia up"}
+	}
+	op.sayf("Nothing runs as system %s.", op.req.System)
+	return true, op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
+}
+
 func newRestartCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: restartKind}
 	return op.adjustment(&cobra.Command{
-		Use:   "restart SERVICE[@NODE]",
+		Use:   "restart [SERVICE[@NODE]...]",
 		Short: "Restart a service, without an interruption where possible",
 		Long: "Restart a service on all of its nodes, or on one of them. This works like an upgrade: the new instance\n" +
 			"starts beside the old one, which stops once the new one has been healthy for some seconds. If the new one fails, the\n" +
 			"old one keeps running.\n\n" +
-			"A service that has data of its own, or of which only one may run, stops first, and its clients wait.",
+			"A service that has data of its own, or of which only one may run, stops first, and its clients wait.\n\n" + allServices,
 		Example: "  isonomia restart web\n  isonomia restart web@n2 --why 'too much memory'",
-		Args:    exactlyOne,
 	}, func(args []string) error {
-		service, node, _ := strings.Cut(args[0], "@")
-		op.req.Services, op.req.Node = []string{service}, node
+		op.req.Services = nil
+		for _, arg := range args {
+			service, node, _ := strings.Cut(arg, "@")
+			if node != "" && len(args) > 1 {
+				return usagef("restart the others with a second command", "only a single service can be restarted on one node")
+			}
+			op.req.Services = append(op.req.Services, service)
+			op.req.Node = node
+		}
 		return nil
 	})
 }
@@ -63,13 +102,12 @@ func newRestartCommand(c *console) *cobra.Command {
 func newStopCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: stopKind}
 	cmd := op.adjustment(&cobra.Command{
-		Use:   "stop SERVICE",
+		Use:   "stop [SERVICE...]",
 		Short: "Stop a service until it is started again",
-		Long: "Stop a service. It keeps its node, ports and data, and stays stopped until isonomia start, or until a deployment\n" +
+		Long: "Stop a service. It keeps its node, ports and data, and stays stopped until isonomia start or up, or until a deployment\n" +
 			"changes it, whatever happens to nodes meanwhile.\n\n" +
-			"Services that depend on it stop as well. In that case the command asks for confirmation.",
+			"Services that depend on it stop as well. In that case the command asks for confirmation.\n\n" + allServices,
 		Example: "  isonomia stop web\n  isonomia stop db --yes   # and all that depend on it",
-		Args:    exactlyOne,
 	}, op.services)
 	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask")
 	return cmd
@@ -78,11 +116,10 @@ func newStopCommand(c *console) *cobra.Command {
 func newStartCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: startKind}
 	return op.adjustment(&cobra.Command{
-		Use:     "start SERVICE",
+		Use:     "start [SERVICE...]",
 		Short:   "Start a service that was stopped",
-		Long:    "Start a service that isonomia stop has stopped, and those that it depends on.",
+		Long:    "Start a service that isonomia stop has stopped, and those that it depends on.\n\n" + allServices,
 		Example: "  isonomia start web",
-		Args:    exactlyOne,
 	}, op.services)
 }
 

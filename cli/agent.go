@@ -308,6 +308,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	cfg.Allowed.Owners = append(cfg.Allowed.Owners, f.allowOwners...)
 	cfg.Allowed.Upstreams = append(cfg.Allowed.Upstreams, f.allowUpstreams...)
 	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
+	cfg.CheckImages = checkImagesOnNode
 	if err := cfg.HTTPS.Check(); err != nil {
 		return cfg, usagef("see isonomia agent --help", "%v", err)
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
@@ -27,11 +26,19 @@ type composition struct {
 	project *compose.Project
 	model   *compose.Model
 
+	projectName string // Docker's -p
 	retranslate bool
-	choose      func(context.Context) error // sets the project's translation; nil without a cluster
+	// load reads the project with what the cluster knows of it; nil without a cluster.
+	load func(context.Context, compose.Options) (*compose.Project, error)
 }
 
+// composeFlags is projectFlags for a command that also takes a directory.
 func (c *console) composeFlags(cmd *cobra.Command) {
+	c.projectFlags(cmd)
+	cmd.Long += "\n\nDIR may also be a Compose file, or a directory that has one and no model."
+}
+
+func (c *console) projectFlags(cmd *cobra.Command) {
 	flags, opts := cmd.Flags(), &c.compose.flags
 	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "Compose `FILE`; each overrides those before it (repeatable)")
 	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "`FILE` with the variables of a Compose file, instead of .env (repeatable)")
@@ -39,7 +46,6 @@ func (c *console) composeFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	_ = cmd.MarkFlagFilename("env-file")
 	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
-	cmd.Long += "\n\nDIR may also be a Compose file, or a directory that has one and no model."
 }
 
 func (c *console) retranslateFlag(cmd *cobra.Command) {
@@ -79,12 +85,12 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	if len(load.Values) > 0 {
 		return nil, usagef("set its variables in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file")
 	}
-	c.compose.project = compose.Load(ctx, opts)
-	c.compose.project.SecondCopy = true // as for a new project, unless a cluster knows better
-	if c.compose.choose != nil {
-		if err := c.compose.choose(ctx); err != nil {
-			return nil, err
-		}
+	var err error
+	if c.compose.load == nil {
+		c.compose.project = compose.Load(ctx, opts)
+		c.compose.project.SecondCopy = true // as for a new project
+	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
+		return nil, err
 	}
 	warnings, err := c.translate(nil)
 	if err != nil {
@@ -98,7 +104,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 			}
 		}
 	}
-	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips, KeepImages: m.KeepImages}, source.AddInventories(ctx, load.Inventories, m.Source)
+	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips, KeepImages: m.KeepImages, KeepPackages: m.KeptPackages}, source.AddInventories(ctx, load.Inventories, m.Source)
 }
 
 // translate makes the project's model, and shows the warnings that are new. Under --json it returns them instead.
@@ -125,30 +131,6 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 	return warnings, nil
 }
 
-// chooseTranslation keeps a deployed project's ports, networks and files as they are, until a person asks for the change.
-func (op *operation) chooseTranslation(ctx context.Context) error {
-	project, system := op.compose.project, op.req.System
-	project.Imports = true // only the name is needed, so no directory with data is walked
-	m := project.Translate(nil)
-	if m.Config == nil { // the mistakes come first
-		return nil
-	}
-	if op.givenSystem != nil && !op.givenSystem() {
-		system = m.Config.System
-	}
-	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
-	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
-		return err
-	}
-	if has.Translation == "" && op.compose.retranslate {
-		return &api.Error{Code: api.CodeConflict, Message: "not all nodes support --retranslate yet", Hint: "Upgrade them: isonomia members shows their versions."}
-	}
-	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
-	project.Imports = !project.FirstTranslation
-	project.SecondCopy = has.SecondCopy
-	return nil
-}
-
 // uploadCompose sends the images. Then it translates again, since only they say which services have data.
 func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	images := map[string]image.Config{}
@@ -159,6 +141,9 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	warnings, err := op.translate(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
+	if err == nil {
+		op.addProject()
+	}
 	return err
 }
 

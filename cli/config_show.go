@@ -1,14 +1,16 @@
 package cli
 
 import (
-	"bytes"
+	"context"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -18,23 +20,23 @@ func newConfigShowCommand(c *console) *cobra.Command {
 	var generation uint64
 	cmd := &cobra.Command{
 		Use:   "show [FILE]",
-		Short: "Print the model that is deployed",
+		Short: "Print the Compose files or the model that are deployed",
 		Long: "Print the files of the newest deployment that has succeeded, with the values of its variables, or only FILE. Secrets appear\n" +
-			"by name. For a Compose project, this is the model that it was translated to.",
-		Example:           "  isonomia config show\n  isonomia config show services.hcl | diff - services.hcl\n  isonomia config show --generation 12",
+			"by name.\n\n" +
+			"For a Compose project these are its YAML files, as they were written, also after isonomia down. The file compose.hcl is the\n" +
+			"model that they were translated to.",
+		Example:           "  isonomia config show\n  isonomia config show --system shop compose.yaml > compose.yaml\n  isonomia config show --generation 12",
 		Args:              oneOrNone,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			m, err := client.Model(cmd.Context(), system, generation)
+			m, err := readDeployedFiles(cmd.Context(), client, system, generation)
 			if err != nil {
 				return err
 			}
 			if len(args) > 0 {
-				text, ok := m.Files[args[0]]
-				if !ok {
-					return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the model has no file %q", args[0]), Hint: "it has " + strings.Join(state.SortedKeys(m.Files), ", ")}
+				if err := m.narrowTo(args[0]); err != nil {
+					return err
 				}
-				m.Files = map[string][]byte{args[0]: text}
 			}
 			switch {
 			case c.json:
@@ -52,7 +54,54 @@ func newConfigShowCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func renderModel(m api.Model) string {
+// deployedFiles are the files of a deployment. In JSON, the Compose files are beside those of the model.
+type deployedFiles struct {
+	api.Model
+	ComposeFiles map[string]string `json:"compose_files,omitempty"`
+
+	variables string // as compose.DescribeVariables returns them
+}
+
+func readDeployedFiles(ctx context.Context, client *api.Client, system string, generation uint64) (out deployedFiles, err error) {
+	out.Model, err = client.Model(ctx, system, generation)
+	isDown := api.CodeOf(err) == api.CodeNotFound && generation == 0 // or its first deployment has not succeeded
+	if !isDown && out.Files[api.ComposeModelFile] == nil {
+		return out, err
+	}
+	deployed, projectErr := client.Project(ctx, api.ProjectRequest{System: system, Generation: out.Generation})
+	if api.CodeOf(projectErr) == api.CodeNotFound { // also from a node of an earlier release
+		return out, err
+	}
+	if projectErr != nil {
+		return out, projectErr
+	}
+	if isDown {
+		out.Model = api.Model{System: system, Generation: deployed.Generation, At: deployed.At, By: deployed.By,
+			Files: map[string][]byte{api.ComposeModelFile: []byte(deployed.Model)}}
+	}
+	if deployed.Project != nil {
+		out.ComposeFiles = deployed.Project.Files
+		out.variables = compose.DescribeVariables(deployed.Project)
+	}
+	return out, nil
+}
+
+// narrowTo leaves one file, among those of the model.
+func (m *deployedFiles) narrowTo(name string) error {
+	text, ok := m.Files[name]
+	if written, isCompose := m.ComposeFiles[path.Clean(name)]; isCompose {
+		text, ok = []byte(written), true
+	}
+	if !ok {
+		all := append(state.SortedKeys(m.ComposeFiles), state.SortedKeys(m.Files)...)
+		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the model has no file %q", name), Hint: "it has " + strings.Join(all, ", ")}
+	}
+	m.Files = map[string][]byte{name: text}
+	m.ComposeFiles = nil
+	return nil
+}
+
+func renderModel(m deployedFiles) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# System %s, generation %d, deployed by %s at %s.\n", m.System, m.Generation, oneLine(m.By), m.At.Local().Format(time.DateTime))
 	for _, service := range state.SortedKeys(m.Scaled) {
@@ -61,8 +110,18 @@ func renderModel(m api.Model) string {
 	for _, service := range m.Undeployed {
 		fmt.Fprintf(&b, "# %s was undeployed.\n", service)
 	}
-	for _, name := range state.SortedKeys(m.Files) {
-		fmt.Fprintf(&b, "\n# --- %s\n%s\n", oneLine(name), bytes.TrimRight(m.Files[name], "\n"))
+	files := m.ComposeFiles
+	if len(files) == 0 {
+		files = map[string]string{}
+		for name, text := range m.Files {
+			files[name] = string(text)
+		}
+	}
+	for _, name := range state.SortedKeys(files) {
+		fmt.Fprintf(&b, "\n# --- %s\n%s\n", oneLine(name), strings.TrimRight(files[name], "\n"))
+	}
+	if m.variables != "" {
+		fmt.Fprintf(&b, "\n# --- Variables\n%s", indent(m.variables, "# "))
 	}
 	return b.String()
 }

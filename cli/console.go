@@ -159,10 +159,13 @@ func (c *console) needsYes(yes bool, command string) error {
 	return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", command)
 }
 
+// cannotAsk reports whether there is nobody to answer a question.
+func (c *console) cannotAsk() bool { return !c.canAsk || c.json }
+
 // confirm prints a question on stderr, and returns nil if the answer is y or yes. Any other answer, or the end of input, is
 // an error with api.CodeAborted. Without a terminal, or under --json, it returns a usage error.
 func (c *console) confirm(ctx context.Context, question string) error {
-	if !c.canAsk || c.json {
+	if c.cannotAsk() {
 		return usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
 	}
 	fmt.Fprintf(c.err, "%s [y/N] ", c.targeted(question))

@@ -44,7 +44,12 @@ type operation struct {
 	notes                []string          // warnings about packages, shown with the plan
 	secrets              map[string]string // of a Compose project
 	imports              importFlags
-	accepted             bool // the cluster has the change
+	options              deployOptions
+	project              deployedProject
+	pulled               *pulledImages       // nil if there are none
+	dependents           map[string][]string // by service: those that wait for it to start
+	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
+	accepted             bool                // the cluster has the change
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -56,32 +61,46 @@ func newDeployCommand(c *console) *cobra.Command {
 			"node and built, the plan is shown, and you are asked. Then the command waits until every service is active and\n" +
 			"healthy.\n\n" +
 			"If a service fails, everything goes back to what ran before, and the exit code is 4. Ctrl-C ends only the waiting,\n" +
-			"not the deployment.",
+			"not the deployment.\n\n" +
+			"Each image's tag is looked up again, and each Dockerfile is built. isonomia up is this command with Docker's defaults.",
 		Example:           "  isonomia deploy ./mysystem\n  isonomia deploy compose.yaml\n  isonomia deploy --yes --timeout 5m ./mysystem\n  isonomia deploy --yes --no-wait --system staging",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := op.begin(); err != nil {
-				return err
-			}
-			err := op.deploy(cmd.Context(), directory(args))
-			if !op.accepted && op.lostManager(cmd.Context(), err) {
-				op.sayf("The manager that had the packages was lost. Beginning again.")
-				return op.deploy(cmd.Context(), directory(args))
-			}
-			return err
+			return op.runDeploy(cmd.Context(), directory(args))
 		},
 	}
-	op.flags(cmd)
 	op.modelFlags(cmd)
+	op.deployFlags(cmd)
+	return cmd
+}
+
+// deployFlags adds the flags that deploy and up share beside those of the model.
+func (op *operation) deployFlags(cmd *cobra.Command) {
+	op.flags(cmd)
+	op.options.register(cmd)
 	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the running system, even if this model seems unrelated to it")
-	return cmd
+}
+
+func (op *operation) runDeploy(ctx context.Context, dir string) error {
+	if err := op.begin(); err != nil {
+		return err
+	}
+	err := op.deploy(ctx, dir)
+	if !op.accepted && op.lostManager(ctx, err) {
+		op.sayf("The manager that had the packages was lost. Beginning again.")
+		return op.deploy(ctx, dir)
+	}
+	return err
 }
 
 func (op *operation) deploy(ctx context.Context, dir string) error {
 	if err := op.readModel(ctx, dir); err != nil {
 		return err
+	}
+	if op.dryRun {
+		return op.showDeployPlan(ctx)
 	}
 	return op.execute(ctx)
 }
@@ -129,6 +148,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 		Short: "Go back to what ran before the last deployment",
 		Long: "Go back to what ran before the last deployment that succeeded, or to a generation of isonomia history. This makes a\n" +
 			"new generation with the old content. A second rollback goes one step further back.\n\n" +
+			"Secrets that the undone deployments have set get their earlier values back, unless you give --keep-secrets.\n\n" +
 			"The data of services stay as they are. With --with-state, services with managed state also get their old data\n" +
 			"back, if they or a service that uses them changed since. The data come from the snapshot taken when they were replaced,\n" +
 			"or the last one before that. The current data are kept as a snapshot; isonomia restore SERVICE brings them back.",
@@ -150,6 +170,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "`GENERATION` to go back to (default: the one before)")
 	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also bring back the data of that time")
+	cmd.Flags().BoolVar(&op.req.KeepSecrets, "keep-secrets", false, "keep the present values of secrets, for a password that was changed on purpose")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeGenerations(c))
 	return cmd
 }
@@ -180,7 +201,7 @@ func (op *operation) connect() (err error) {
 
 // begin is connect for commands that ask for confirmation. Without a terminal it fails early, before packages are sent and built.
 func (op *operation) begin() error {
-	if err := op.needsYes(op.yes || op.dryRun, op.kind); err != nil {
+	if err := op.needsYes(op.yes || op.dryRun || op.asksOnlyIfItCan, op.kind); err != nil {
 		return err
 	}
 	if op.timeout < 0 {
@@ -191,11 +212,12 @@ func (op *operation) begin() error {
 
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
-	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout}
+	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
+		UpdatesProject: op.project.differs}
 	if op.kind != runKind {
 		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
 	}
-	if !op.yes {
+	if !op.yes && !op.cannotAsk() {
 		ch.Replans = math.MaxInt // a person sees each plan
 	}
 	return ch
@@ -215,7 +237,14 @@ func (op *operation) execute(ctx context.Context) error {
 	}
 	defer d.Close()
 	op.accepted = true
+	op.forgetPulledImages()
+	if d.Plan.KeepsRunning {
+		d.Until = op.othersHaveStarted()
+	}
 	switch {
+	case d.Finished && op.project.differs:
+		op.sayf("Unchanged: this is already deployed, as generation %d. Only the cluster's copy of the Compose files was updated.", d.Generation)
+		return op.finish(ctx, d, api.WatchEvent{})
 	case d.Finished:
 		op.sayf("Unchanged: this is already deployed, as generation %d. Nothing was done.", d.Generation)
 		return op.finish(ctx, d, api.WatchEvent{})
@@ -231,6 +260,9 @@ func (op *operation) execute(ctx context.Context) error {
 		return op.followJob(ctx, d)
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
+	if err != nil && d.Plan.KeepsRunning && last.Outcome == api.OutcomeStuck && ctx.Err() == nil {
+		return op.keptRunning(last, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -283,13 +315,15 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 	fmt.Fprint(op.talk(), op.inContext(renderPlan(plan, op.paint(), op.wrapWidth())))
 	others := ch.Others(plan)
 	switch {
+	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:
+		return op.checkNoDataAtStake()
 	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:
 		ch.Replace = true // if the answer is yes
 		return op.confirm(ctx, fmt.Sprintf("This model has nothing to do with %s, which it would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
 	case op.yes, op.adjusts() && (len(others) == 0 || op.kind != stopKind):
 		return nil
 	case op.adjusts():
-		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), oneLine(strings.Join(others, ", "))))
+		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(strings.Join(op.req.Services, ", ")), oneLine(strings.Join(others, ", "))))
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
 	if op.deleteState {

@@ -21,7 +21,8 @@ func newHistoryCommand(c *console) *cobra.Command {
 		Use:   "history [GENERATION]",
 		Short: "List the deployments of a system, and how each ended",
 		Long: "List the generations of a system: who made each, why, how many instances it changed, and how it ended. With GENERATION,\n" +
-			"show each of its changes, and the last output of the service for which it was rolled back.",
+			"show each of its changes, the lines that changed in its Compose files and variables, and the last output of the service\n" +
+			"for which it was rolled back.",
 		Example:           "  isonomia history\n  isonomia history 12\n  isonomia history --json | jq '.[0].outcome'",
 		Args:              oneOrNone,
 		ValidArgsFunction: oneArgument(completeGenerations(c)),
@@ -52,6 +53,7 @@ func (c *console) showHistory(ctx context.Context, query api.HistoryQuery) error
 	text := renderHistory(entries, c.now(), c.paint(), c.wrapWidth())
 	if i := slices.IndexFunc(entries, func(e api.HistoryEntry) bool { return e.Generation == query.Generation }); i >= 0 {
 		text += renderGeneration(query.System, entries[i], c.paint(), c.wrapWidth())
+		text += c.projectDiff(ctx, query.System, entries[i])
 	}
 	_, err = fmt.Fprint(c.out, text)
 	return err
@@ -111,12 +113,26 @@ func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width i
 		}
 		note := e.Why
 		if e.Diff != nil && e.Diff.Summary != "" {
-			note = strings.TrimSuffix(e.Diff.Summary+"; "+e.Why, "; ")
+			note = strings.TrimSuffix(e.Diff.Summary+imageChanges(e.Diff.Changes)+"; "+e.Why, "; ")
 		}
 		t.row(plain(number(e.Generation)), plain(e.Kind), plain(ago(now, e.At)),
 			cell{outcomeText(e.Outcome), p.byOutcome(e.Outcome)}, plain(e.By), plain(wording.Plain(note)))
 	}
 	return t.render(width)
+}
+
+// imageChanges returns the new images of a generation to follow its summary, or "".
+func imageChanges(changes []api.Change) string {
+	var images []string
+	for _, c := range changes {
+		if c.Image != "" {
+			images = append(images, c.Service+" "+c.Image)
+		}
+	}
+	if len(images) == 0 {
+		return ""
+	}
+	return ": " + strings.Join(slices.Compact(images), ", ")
 }
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }

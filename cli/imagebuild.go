@@ -3,9 +3,11 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
@@ -29,7 +31,7 @@ func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
 		for i, pkg := range svc.Packages {
 			var build *compose.Build
 			switch {
-			case !pkg.Image || pkg.Remote():
+			case !pkg.Image || pkg.Remote() || m.KeepPackages[svc.Name] != nil:
 			case op.compose.model != nil:
 				build = op.compose.model.Builds[pkg.Location]
 			default:
@@ -48,6 +50,9 @@ func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove f
 	all := op.imageBuilds(m)
 	if len(all) == 0 {
 		return func() {}, nil
+	}
+	if i := slices.IndexFunc(all, func(b imageBuild) bool { return b.build.Context != "" }); i >= 0 && op.options.noBuild {
+		return func() {}, all[i].failed(errors.New("it has no deployed image, and --no-build forbids to build one"), "leave out --no-build")
 	}
 	dir, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-images-")
 	if err != nil {

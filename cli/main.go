@@ -33,7 +33,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // run is Main with the context and the console as parameters, for tests.
 func run(ctx context.Context, args []string, c *console) int {
 	root := newRootCommand(c)
-	args, note := separateCommand(root, args)
+	args, note := separateCommand(root, c.takeProjectFlags(root, args))
 	c.note(note)
 	c.json = asksForJSON(args)
 	root.SetArgs(append([]string{}, args...)) // never nil: cobra would take os.Args
@@ -105,7 +105,7 @@ func newRootCommand(c *console) *cobra.Command {
 		&cobra.Group{ID: groupLook, Title: "Inspection:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
-	addGroup(root, groupDaily, newDeployCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newPortForwardCommand(c), newRestartCommand(c), newRollbackCommand(c), secrets.Command(c.forSecrets()))
+	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newDeployCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newPortForwardCommand(c), newRestartCommand(c), newRollbackCommand(c), secrets.Command(c.forSecrets()))
 	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), newContextCommand(c), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
 	addGroup(root, groupDeploy, newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), modules.Command(c.forModules()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newPromoteCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))

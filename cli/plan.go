@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,28 +34,34 @@ func newPlanCommand(c *console) *cobra.Command {
 				return err
 			}
 			op.req.Explain = explain
-			plan, err := c.flows(op.client, c.saying()).Plan(cmd.Context(), op.change(cmd.Context()))
-			if err != nil {
-				return err
-			}
-			if c.compose.relocateAll(plan.Warnings); c.json {
-				return c.printJSON(plan)
-			}
-			c.sayContext()
-			_, err = c.out.Write([]byte(c.inContext(renderPlan(plan, c.paint(), c.wrapWidth()))))
-			if status, failed := op.client.Status(cmd.Context(), op.req.System, false); failed == nil && !plan.ChangesServices() {
-				c.warn(strings.Join(phrase.NotRunning(status, c.now()), "; "))
-			}
-			return err
+			return op.showDeployPlan(cmd.Context())
 		},
 	}
 	systemFlag(cmd, &op.req.System)
 	op.modelFlags(cmd)
+	op.options.register(cmd)
 	op.volumesFlag(cmd)
 	cmd.Flags().StringSliceVar(&explain, "explain", nil, "also say why each `SERVICE` goes to its node, and not to another")
 	cmd.Flags().Lookup("explain").NoOptDefVal = "*"
 	_ = cmd.RegisterFlagCompletionFunc("explain", cobra.NoFileCompletions)
 	return cmd
+}
+
+// showDeployPlan shows what the model that was read would change.
+func (op *operation) showDeployPlan(ctx context.Context) error {
+	plan, err := op.flows(op.client, op.saying()).Plan(ctx, op.change(ctx))
+	if err != nil {
+		return err
+	}
+	if op.compose.relocateAll(plan.Warnings); op.json {
+		return op.printJSON(plan)
+	}
+	op.sayContext()
+	_, err = op.out.Write([]byte(op.inContext(renderPlan(plan, op.paint(), op.wrapWidth()))))
+	if status, failed := op.client.Status(ctx, op.req.System, false); failed == nil && !plan.ChangesServices() {
+		op.warn(strings.Join(phrase.NotRunning(status, op.now()), "; "))
+	}
+	return err
 }
 
 func completeDirectory(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {

@@ -20,11 +20,16 @@ import (
 
 // modelFlags adds the flags of commands that read a model.
 func (op *operation) modelFlags(cmd *cobra.Command) {
+	op.composeFlags(cmd)
+	op.inputFlags(cmd)
+}
+
+// inputFlags adds those of modelFlags that do not say where the model is.
+func (op *operation) inputFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&op.rebuild, "rebuild", false, "build all packages again, even if nothing changed")
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
-	op.composeFlags(cmd)
 	op.retranslateFlag(cmd)
 	op.imports.register(cmd)
 	insecureFlag(cmd, &op.insecure)
@@ -47,14 +52,14 @@ func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 // readModel reads and checks the model in dir, sends its packages to the node and completes the request with both.
 func (op *operation) readModel(ctx context.Context, dir string) error {
 	debug.SetGCPercent(400) // a command ends before its memory matters
-	op.compose.choose = op.chooseTranslation
-	m, err := op.loadModel(ctx, dir, client.LoadOptions{Values: op.given, Inventories: op.inventories})
+	m, err := op.loadForCluster(ctx, dir)
 	if err != nil {
 		return err
 	}
-	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
-		op.req.System, op.console.system = system, system
+	if err := op.applyOptions(ctx, m); err != nil {
+		return err
 	}
+	op.dependents = dependentsIn(m.Config)
 	removeImages, err := op.buildImages(ctx, m)
 	defer removeImages()
 	if err != nil {
@@ -71,6 +76,27 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	return op.importData(ctx, m.Config)
 }
 
+// loadForCluster is loadModel with what the cluster knows of a Compose project. It also settles which system is meant.
+func (op *operation) loadForCluster(ctx context.Context, dir string) (m *client.Model, err error) {
+	if err := op.options.check(); err != nil {
+		return nil, err
+	}
+	op.compose.load = op.loadProject
+	load := client.LoadOptions{Values: op.given, Inventories: op.inventories}
+	if op.project.fromCluster {
+		m, err = op.loadCompose(ctx, op.compose.flags, load)
+	} else {
+		m, err = op.loadModel(ctx, dir, load)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
+		op.req.System, op.console.system = system, system
+	}
+	return m, nil
+}
+
 func (op *operation) upload(ctx context.Context, m *client.Model) error {
 	for _, w := range m.Warnings {
 		op.warn(w) // before anything is sent
@@ -83,6 +109,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 		return err
 	}
 	op.req.Files, op.req.Packages, op.notes = ch.Request.Files, ch.Request.Packages, ch.Warnings
+	op.req.Images = ch.Request.Images
 	if op.json {
 		op.notes = slices.Concat(m.Warnings, op.notes)
 	}

@@ -21,12 +21,13 @@ type effect struct {
 	destructive bool // it takes services, data or secrets away
 	asks        bool // by itself, unless --yes is given
 	onSecret    bool
+	reversible  bool // one command undoes it, so a script may mean the directory's project, as it does in Docker
 }
 
 // effectOf takes a command that it does not know for destructive.
 func effectOf(cmd *cobra.Command) effect {
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
-	case "status", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
+	case "status", "ps", "images", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
 		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
 		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve", "snapshots salvage":
 		return effect{}
@@ -34,7 +35,9 @@ func effectOf(cmd *cobra.Command) effect {
 		return effect{onSecret: true}
 	case "secret remove":
 		return effect{onSecret: true, destructive: true}
-	case "undeploy", "rollback", "restore", "promote", "gc":
+	case "stop":
+		return effect{destructive: true, reversible: true}
+	case "undeploy", "down", "rollback", "restore", "promote", "gc":
 		return effect{destructive: true, asks: true}
 	}
 	return effect{destructive: true}
@@ -60,7 +63,7 @@ func (e effect) choose(terminal, answers, defaultInUse bool) systemChoice {
 		return askForDirectory
 	case e.onSecret && defaultInUse:
 		return refuseAsAmbiguous
-	case e.destructive, defaultInUse:
+	case e.destructive && !e.reversible, defaultInUse:
 		return keepDefault
 	}
 	return takeDirectory
@@ -80,7 +83,7 @@ func onOneSystem(cmd *cobra.Command) bool {
 // readsModel reports whether the command takes its system from the model that it is given.
 func readsModel(cmd *cobra.Command, args []string) bool {
 	name := cmd.Name()
-	return name == "deploy" || name == "plan" || name == "dev" || len(args) > 0 && (name == "graph" || name == "document")
+	return name == "deploy" || name == "up" || name == "pull" || name == "plan" || name == "dev" || len(args) > 0 && (name == "graph" || name == "document")
 }
 
 // chooseSystem fills in a missing --system, from the environment or the current directory.
@@ -92,12 +95,17 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	switch named := c.getenv("ISONOMIA_SYSTEM"); {
 	case cmd.Flags().Changed("system"):
 		return nil
+	case c.compose.projectName != "":
+		return cmd.Flags().Set("system", compose.SystemName(c.compose.projectName))
 	case named != "" && !state.ValidSystem(named):
 		return usagef(config.NameHint, "$ISONOMIA_SYSTEM: %q cannot be the name of a system", named)
 	case named != "":
 		return cmd.Flags().Set("system", named)
-	case readsModel(cmd, args) && directory(args) == ".":
+	case readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[dockerVerb] != ""):
 		return nil
+	}
+	if project := c.namedProject(cmd, args); project != "" {
+		return cmd.Flags().Set("system", project)
 	}
 	here, known := c.systemHere(cmd.Context())
 	c.otherSystemHere = !known || here != api.DefaultSystem

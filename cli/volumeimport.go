@@ -25,6 +25,7 @@ const dockerPrefix = "docker:"
 type importFlags struct {
 	given      []string
 	fromDocker bool
+	replaced   []string // the volumes whose kept data an import replaces
 }
 
 func (f *importFlags) register(cmd *cobra.Command) {
@@ -133,6 +134,9 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not here", name, v.Shown))
 		case v.Dir == "":
 		case asked || v.External || v.Docker == "":
+			if standing == plan.VolumeKept {
+				op.imports.replaced = append(op.imports.replaced, name)
+			}
 			found, chosen = found || data[name].Docker != "" && !v.External, append(chosen, v)
 		default:
 			offered = append(offered, v)
@@ -166,7 +170,7 @@ func (op *operation) acceptsOffer(ctx context.Context, offered []volumeImport) b
 		names = append(names, v.Docker)
 	}
 	offer := "Docker has data of this project here, in " + strings.Join(names, ", ")
-	if op.yes || op.dryRun {
+	if op.yes || op.dryRun || op.cannotAsk() {
 		op.notes = append(op.notes, offer+". Without --from-docker they are not copied")
 		return false
 	}

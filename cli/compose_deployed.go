@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// deployedProject is what the cluster knows of the Compose project that an operation deploys.
+type deployedProject struct {
+	fromCluster   bool // there is no checkout, so the stored files are deployed
+	keepsProjects bool // as in api.ImageReply
+	last          *compose.Deployed
+	differs       bool // the project to deploy is not the stored one
+}
+
+// loadProject reads a Compose project, and completes it from its last deployment.
+func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*compose.Project, error) {
+	opts.Services = op.options.services
+	var project *compose.Project
+	system := op.req.System
+	if !op.project.fromCluster {
+		project = compose.Load(ctx, opts)
+		if name, known := project.System(); known && op.givenSystem != nil && !op.givenSystem() {
+			system = name
+		}
+	}
+	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
+	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+		return nil, op.mistakesFirst(project, err)
+	}
+	if err := op.checkSupport(has); err != nil {
+		return nil, err
+	}
+	if op.project.keepsProjects = has.KeepsProjects; has.KeepsProjects {
+		if op.project.last, err = op.lastDeployment(ctx, system); err != nil {
+			return nil, op.mistakesFirst(project, err)
+		}
+	}
+	switch opts.Deployed = op.project.last; {
+	case op.project.fromCluster && (opts.Deployed == nil || opts.Deployed.Project == nil):
+		return nil, noStoredProject(system, opts.Deployed != nil)
+	case op.project.fromCluster:
+		op.sayf("Using the Compose files and variables that the cluster keeps of generation %d.", opts.Deployed.Generation)
+		project = compose.LoadStored(ctx, opts)
+	case opts.Deployed != nil:
+		project = compose.Load(ctx, opts)
+	}
+	// A deployed project keeps its ports, networks and files as they are, until a person asks for the change.
+	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
+	project.Imports = !project.FirstTranslation
+	project.SecondCopy = has.SecondCopy
+	op.options.configure(project, op.rebuild)
+	return project, nil
+}
+
+// mistakesFirst returns the mistakes of a project, or else the cluster's error.
+func (op *operation) mistakesFirst(project *compose.Project, err error) error {
+	if project == nil {
+		return err
+	}
+	project.Imports = true // so no directory with data is walked
+	if project.Translate(nil).Config != nil {
+		return err
+	}
+	op.compose.project = project
+	_, err = op.translate(nil)
+	return err
+}
+
+func (op *operation) checkSupport(has api.ImageReply) error {
+	lacking := ""
+	switch {
+	case has.Translation == "" && op.compose.retranslate:
+		lacking = "--retranslate"
+	case !has.KeepsProjects:
+		lacking = op.options.newFeature()
+	}
+	if lacking == "" {
+		return nil
+	}
+	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade them: isonomia members shows their versions."}
+}
+
+// lastDeployment returns nil if no Compose project was deployed as the system.
+func (op *operation) lastDeployment(ctx context.Context, system string) (*compose.Deployed, error) {
+	last, err := op.client.Project(ctx, api.ProjectRequest{System: system})
+	if api.CodeOf(err) == api.CodeNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &compose.Deployed{DeployedProject: last, Secret: func(name string) (string, error) {
+		secret, err := op.client.RevealSecret(ctx, api.SecretRequest{System: system, Name: name})
+		if api.CodeOf(err) == api.CodeNotFound {
+			return "", nil
+		}
+		return string(secret.Value), err
+	}}, nil
+}
+
+func noStoredProject(system string, wasDeployed bool) error {
+	e := &api.Error{Code: api.CodeNotFound, Message: "there is no Compose file here, and no Compose project was deployed as system " + system,
+		Hint: "Change to the project's directory, or name its file with -f."}
+	if wasDeployed {
+		e.Message = "there is no Compose file here, and the cluster has none for system " + system
+		e.Hint = "Deploy it once from its directory. From then on the cluster keeps its files."
+	}
+	return e
+}
+
+// addProject completes the request with the translated project, for the cluster to keep.
+func (op *operation) addProject() {
+	m := op.compose.model
+	op.req.Only = m.Selected
+	if len(m.KeptBuilds) > 0 {
+		op.sayf("Not building %s again: --build does that.", strings.Join(m.KeptBuilds, ", "))
+	}
+	if !op.project.keepsProjects {
+		return
+	}
+	project := m.Stored()
+	encoded, _ := json.Marshal(project) // plain data always encodes
+	if isTooLargeToKeep(encoded) {
+		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they have more than %d KB when compressed", state.MaxProjectBytes>>10))
+		return
+	}
+	var stored []byte
+	if op.project.last != nil {
+		stored, _ = json.Marshal(op.project.last.Project)
+	}
+	op.req.Project = project
+	op.project.differs = !bytes.Equal(stored, encoded)
+}
+
+func isTooLargeToKeep(project []byte) bool {
+	const limit = state.MaxProjectBytes - 1<<10 // encryption adds a few bytes
+	if len(project) <= limit {
+		return false
+	}
+	var packed bytes.Buffer
+	zipper := gzip.NewWriter(&packed)
+	_, _ = zipper.Write(project) // a buffer takes everything
+	_ = zipper.Close()
+	return packed.Len() > limit || len(project) > api.MaxRequest/2
+}

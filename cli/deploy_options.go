@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+// pullMode is the value of --pull.
+type pullMode string
+
+const (
+	pullByPolicy pullMode = "policy"
+	pullAlways   pullMode = "always"
+	pullMissing  pullMode = "missing"
+	pullNever    pullMode = "never"
+)
+
+// deployOptions are those in which up and deploy differ by default.
+type deployOptions struct {
+	isUp     bool
+	services []string // as the Compose file names them; none means all
+	noDeps   bool
+	pull     pullMode
+
+	build, noBuild bool
+	removeOrphans  bool
+	forceRecreate  bool
+	startStopped   bool
+	keepRunning    bool
+}
+
+// register adds the flags. The present values are their defaults.
+func (o *deployOptions) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	policy := "as pull_policy says, and else always"
+	if o.isUp {
+		policy = "as pull_policy says, and else only if it is missing"
+		flags.BoolVar(&o.build, "build", false, "build the images of services with build, even if they have a deployed one")
+	} else {
+		flags.StringSliceVar(&o.services, "service", nil, "apply only the changes of this `SERVICE` of a Compose file, and of what it needs (repeatable)")
+		_ = cmd.RegisterFlagCompletionFunc("service", cobra.NoFileCompletions)
+	}
+	flags.StringVar((*string)(&o.pull), "pull", string(pullByPolicy), "`WHEN` to ask the registry for an image: always, missing, never, or policy ("+policy+")")
+	_ = cmd.RegisterFlagCompletionFunc("pull", cobra.FixedCompletions([]string{"always", "missing", "never", "policy"}, cobra.ShellCompDirectiveNoFileComp))
+	flags.BoolVar(&o.noBuild, "no-build", false, "build no image of a Compose file; services keep their deployed ones")
+	flags.BoolVar(&o.noDeps, "no-deps", false, "leave the dependencies of the named services as they are")
+	flags.BoolVar(&o.removeOrphans, "remove-orphans", !o.isUp, "stop the services that are no longer in the Compose file")
+	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if nothing about them has changed")
+	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "start the services that isonomia stop has stopped")
+	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service of a first deployment fails, leave the others running")
+}
+
+func (o *deployOptions) check() error {
+	switch {
+	case !slices.Contains([]pullMode{"", pullByPolicy, pullAlways, pullMissing, pullNever}, o.pull):
+		return usagef("write always, missing, never or policy", "--pull cannot be %q", o.pull)
+	case o.build && o.noBuild:
+		return usagef("leave one of them out", "--build and --no-build exclude each other")
+	}
+	return nil
+}
+
+// keepsOrphans is false for a command that has no such flags.
+func (o *deployOptions) keepsOrphans() bool { return o.pull != "" && !o.removeOrphans }
+
+// newFeature names what the command asks for that nodes before State version 22 lack; "" if there is nothing.
+func (o *deployOptions) newFeature() string {
+	switch {
+	case o.isUp:
+		return "this command"
+	case len(o.services) > 0 || o.noBuild || o.keepsOrphans() || o.forceRecreate || o.startStopped || o.keepRunning:
+		return "these options"
+	}
+	return ""
+}
+
+// configure sets how a Compose project is translated.
+func (o *deployOptions) configure(project *compose.Project, rebuild bool) {
+	project.KeepsImages = o.isUp || o.pull == pullMissing || o.pull == pullNever
+	project.KeepsBuilds = o.noBuild || o.isUp && !o.build && !rebuild
+	project.Selection = compose.Selection{Services: o.services, NoDeps: o.noDeps, KeepsOthers: o.isUp || len(o.services) > 0 || o.keepsOrphans(),
+		KeepsOrphans: o.keepsOrphans() || len(o.services) > 0 && !o.isUp}
+}
+
+// applyOptions completes the model and the request before the packages are sent.
+func (op *operation) applyOptions(ctx context.Context, m *client.Model) error {
+	o := &op.options
+	if op.compose.model == nil {
+		if err := op.checkOptionsOfModel(ctx); err != nil {
+			return err
+		}
+	}
+	keep := map[pullMode]time.Duration{pullAlways: 0, pullMissing: compose.ForEver, pullNever: compose.ForEver}
+	if howLong, overrides := keep[o.pull]; overrides {
+		m.KeepImages = map[string]time.Duration{}
+		for _, svc := range m.Config.Services {
+			m.KeepImages[svc.Name] = howLong
+		}
+	}
+	m.NeverPull = o.pull == pullNever
+	m.AlwaysPull = o.pull == pullAlways
+	op.req.StartStopped = o.startStopped
+	op.req.KeepRunning = o.keepRunning && !op.imports.fromDocker // after a rollback, Docker can take over again
+	op.req.Recreate = nil
+	for _, svc := range m.Config.Services {
+		if o.forceRecreate && svc.Run != nil && op.isNamed(svc.Name) {
+			op.req.Recreate = append(op.req.Recreate, svc.Name)
+		}
+	}
+	return op.usePulledImages(ctx, m)
+}
+
+// checkOptionsOfModel refuses what only a Compose project can do, and gives a model in HCL the default of up.
+func (op *operation) checkOptionsOfModel(ctx context.Context) error {
+	o := &op.options
+	if len(o.services) > 0 {
+		return usagef("deploy the whole model", "only the services of a Compose file can be deployed one by one")
+	}
+	if o.isUp && o.pull == pullByPolicy {
+		o.pull = pullMissing
+	}
+	if o.newFeature() == "" {
+		return nil
+	}
+	has, err := op.client.FindImage(ctx, api.ImageRequest{System: op.req.System})
+	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+		return err
+	}
+	return op.checkSupport(has)
+}
+
+// isNamed reports whether the command names a service of the model. Without names, that holds for all that it deploys.
+func (op *operation) isNamed(service string) bool {
+	if len(op.options.services) > 0 {
+		return slices.Contains(clusterNames(op.options.services), service)
+	}
+	return op.compose.model == nil || len(op.compose.model.Selected) == 0 || slices.Contains(op.compose.model.Selected, service)
+}
+
+// clusterNames returns the names that services of a Compose file have in the cluster.
+func clusterNames(written []string) (names []string) {
+	for _, name := range written {
+		names = append(names, compose.ServiceName(name))
+	}
+	return names
+}

@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"cmp"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// This file has what Docker's verbs (up, down, ps, pull and images) share.
+
+// dockerVerb is the annotation of those commands.
+const dockerVerb = "docker-verb"
+
+// dockerFlags adds the flags with which Docker chooses a project.
+func (c *console) dockerFlags(cmd *cobra.Command) {
+	cmd.Annotations = map[string]string{dockerVerb: "true"}
+	c.projectFlags(cmd)
+	cmd.Flags().StringVarP(&c.compose.projectName, "project-name", "p", "", "`NAME` of the project; the same as --system")
+	_ = cmd.RegisterFlagCompletionFunc("project-name", cobra.NoFileCompletions)
+}
+
+// acceptFlags adds hidden flags of Docker that ask for what the command does anyway, or that only concern its output.
+func acceptFlags(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		cmd.Flags().Bool(name, false, "has no effect")
+		_ = cmd.Flags().MarkHidden(name)
+	}
+}
+
+// takeProjectFlags reads the flags that Docker takes before any verb, as in: isonomia -f production.yaml exec web ls. It returns
+// the remaining arguments. A command that has all of these flags itself gets them unchanged.
+func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string {
+	var opts compose.Options
+	var name string
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "")
+	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "")
+	flags.StringSliceVar(&opts.Profiles, "profile", nil, "")
+	flags.StringVarP(&name, "project-name", "p", "", "")
+	var taken, rest []string
+	for len(args) > 0 && isFlag(args[0]) {
+		own, length := flagsAt(flags, args)
+		if len(own) > 0 {
+			taken = append(taken, args[:length]...)
+		} else {
+			_, length = flagsAt(root.PersistentFlags(), args)
+			rest = append(rest, args[:length]...)
+		}
+		args = args[length:]
+	}
+	remaining := slices.Concat(rest, args)
+	cmd, _, err := root.Find(remaining)
+	if err != nil || flags.Parse(taken) != nil || cmd.Flags().Lookup("system") == nil || name == "" && cmd.Flags().Lookup("env-file") != nil {
+		return slices.Concat(taken, remaining)
+	}
+	c.compose.flags, c.compose.projectName = opts, name
+	return remaining
+}
+
+// namedProject returns the system of the project whose file the command line names; "" if it names none. One of
+// Docker's verbs also means the project of the current directory, because no script of a release relies on another default.
+func (c *console) namedProject(cmd *cobra.Command, args []string) string {
+	opts, isProject := c.compose.options(cmp.Or(c.dir, "."))
+	isAboutAll := len(args) == 0 && slices.Contains([]string{stopKind, startKind, restartKind}, cmd.Name())
+	if !isProject || len(opts.Files) == 0 && cmd.Annotations[dockerVerb] == "" && !isAboutAll || readsModel(cmd, args) {
+		return ""
+	}
+	name, _ := compose.Load(cmd.Context(), opts).System()
+	return name
+}
+
+// lacksCheckout reports whether the command names a system, and the current directory has nothing to deploy as that system.
+func (c *console) lacksCheckout(cmd *cobra.Command) bool {
+	_, isProject := c.compose.options(".")
+	_, hasDockerfile := scaffold.ExposedPort(os.DirFS("."))
+	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
+}
+
+// isProgram tells a container or a process from a volume, a package or a mirror.
+func isProgram(in api.Instance) bool {
+	return in.Container != types.Volume && in.Container != types.Package && in.Container != types.Mirror
+}
+
+// outputFormat is the value of Docker's --format.
+type outputFormat string
+
+const (
+	tableFormat outputFormat = "table"
+	jsonFormat  outputFormat = "json"
+)
+
+func formatFlag(cmd *cobra.Command, format *outputFormat) {
+	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with Docker's keys")
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
+}
+
+func (f outputFormat) check() error {
+	if f == tableFormat || f == jsonFormat {
+		return nil
+	}
+	hint := "write table or json"
+	if strings.Contains(string(f), "{{") {
+		hint = "templates are not supported: use --format json, and jq"
+	}
+	return usagef(hint, "--format cannot be %q", f)
+}

@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newDownCommand(c *console) *cobra.Command {
+	op := &operation{console: c, kind: undeployKind}
+	cmd := &cobra.Command{
+		Use:   "down [SERVICE...]",
+		Short: "Stop and remove a project's containers, as docker compose down does",
+		Long: "Stop and remove the containers of the Compose project in the current directory, or only the named ones. The volumes stay, and\n" +
+			"isonomia up uses them again. This is isonomia undeploy, but a script needs no --yes.\n\n" +
+			"With --volumes the data is deleted too, and a script does need --yes. A last snapshot of each volume is kept.",
+		Example:           "  isonomia down\n  isonomia down worker\n  isonomia down --volumes --yes --system staging",
+		ValidArgsFunction: completeServices(c),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			op.req.Services = clusterNames(args)
+			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // else a script in a wrong directory would take the default system down
+			if op.deleteState && op.noWait {
+				return usagef("leave one of them out", "--volumes has to wait until the services have stopped, so it excludes --no-wait")
+			}
+			if err := op.begin(); err != nil {
+				return err
+			}
+			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, op.req.Services); err != nil {
+				return err
+			}
+			return op.takeDown(cmd.Context())
+		},
+	}
+	op.flags(cmd)
+	c.dockerFlags(cmd)
+	dryRunFlag(cmd, &op.dryRun)
+	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data of the volumes")
+	acceptFlags(cmd, "remove-orphans")
+	return cmd
+}
+
+// takeDown is execute, but as in Docker it is no error if nothing runs.
+func (op *operation) takeDown(ctx context.Context) error {
+	status, err := op.client.Status(ctx, op.req.System, false)
+	switch {
+	case err != nil:
+		return err
+	case len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0:
+		return op.execute(ctx)
+	case op.deleteState && status.Generation > 0:
+		return op.deleteKeptData(ctx)
+	}
+	op.sayf("Nothing runs as system %s.", op.req.System)
+	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
+}
+
+// deleteKeptData is down --volumes for a system that is already down.
+func (op *operation) deleteKeptData(ctx context.Context) error {
+	req := api.GCRequest{System: op.req.System, DryRun: true}
+	gc, err := op.client.GC(ctx, req)
+	if err != nil {
+		return err
+	}
+	if !op.dryRun && len(gc.States) > 0 {
+		var names []string
+		for _, state := range gc.States {
+			names = append(names, state.Service)
+		}
+		if !op.yes {
+			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept."); err != nil {
+				return err
+			}
+		}
+		req.DryRun, req.Planned = false, new(gc)
+		if gc, err = op.client.GC(ctx, req); err != nil {
+			return err
+		}
+	}
+	if op.deleted = gc.States; !op.json {
+		renderGC(op.out, gc, op.now())
+	}
+	if err := phrase.NotDeleted(gc); err != nil && !op.dryRun {
+		return err
+	}
+	return op.result(api.DeployReply{System: op.req.System, Unchanged: true}, "", "")
+}

@@ -1,0 +1,164 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+type pullOptions struct{ quiet, includeDeps, ignoreFailures bool }
+
+func newPullCommand(c *console) *cobra.Command {
+	op := &operation{console: c, kind: deployKind, options: deployOptions{isUp: true, pull: pullAlways, removeOrphans: true}}
+	var o pullOptions
+	cmd := &cobra.Command{
+		Use:   "pull [SERVICE...]",
+		Short: "Fetch the images that a project's tags name now, for the next up",
+		Long: "Look up the tag of each service's image, and send the cluster what it lacks of those images. Nothing restarts.\n\n" +
+			"This machine remembers the images, and its next isonomia up deploys exactly these. isonomia up --pull always does both in one step.",
+		Example:           "  isonomia pull && isonomia up\n  isonomia pull web\n  isonomia pull --system shop   # without a checkout",
+		ValidArgsFunction: completeServices(c),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			op.options.services = args
+			op.project.fromCluster = op.lacksCheckout(cmd)
+			if err := op.connect(); err != nil {
+				return err
+			}
+			return op.pull(cmd.Context(), o)
+		},
+	}
+	systemFlag(cmd, &op.req.System)
+	c.dockerFlags(cmd)
+	insecureFlag(cmd, &op.insecure)
+	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
+	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only errors")
+	cmd.Flags().BoolVar(&o.includeDeps, "include-deps", false, "also pull the images of the named services' dependencies")
+	cmd.Flags().BoolVar(&o.ignoreFailures, "ignore-pull-failures", false, "only warn of an image that cannot be pulled")
+	acceptFlags(cmd, "ignore-buildable")
+	return cmd
+}
+
+// pulledImage is an image that pull has fetched for a service.
+type pulledImage struct {
+	api.ImageVersion
+	Service string `json:"service"`
+	// Replaces is the package that the service ran at that time; "" if it was not deployed. If somebody deploys another image
+	// meanwhile, the next up must not go back to this one.
+	Replaces string `json:"replaces,omitempty"`
+	Changed  bool   `json:"changed"` // it is not the image that the service runs
+}
+
+func (op *operation) pull(ctx context.Context, o pullOptions) error {
+	m, err := op.loadForCluster(ctx, ".")
+	if err != nil {
+		return err
+	}
+	pending, err := op.openPulledImages(ctx)
+	if err != nil {
+		return err
+	}
+	var results []pulledImage
+	var failed error
+	for _, svc := range op.servicesToPull(m, o) {
+		version, err := op.pullOne(ctx, m, svc, o.quiet)
+		if err != nil && (!o.ignoreFailures || ctx.Err() != nil) {
+			failed = err
+			break
+		}
+		if err != nil {
+			op.warn(op.compose.relocate(explain(err).Message))
+			continue
+		}
+		running := pending.running[svc.Name]
+		result := pulledImage{ImageVersion: version, Service: svc.Name, Replaces: running.Package, Changed: version.Digest != running.Digest}
+		pending.byService[svc.Name] = result
+		results = append(results, result)
+	}
+	if err := pending.save(); err != nil {
+		return fmt.Errorf("remember the pulled images: %w", err)
+	}
+	switch {
+	case failed != nil:
+		return failed
+	case op.json:
+		return printList(op.console, results)
+	case !o.quiet:
+		fmt.Fprint(op.out, op.hinted(renderPulled(results, pending.running, op.paint(), op.wrapWidth())))
+	}
+	return nil
+}
+
+// servicesToPull returns the services that the command names, and the others with the same images: in Docker, a tag names one image.
+func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*config.Service) {
+	nameOf := func(svc *config.Service) string {
+		if len(svc.Packages) == 0 || !svc.Packages[0].Registry {
+			return ""
+		}
+		return svc.Packages[0].Location
+	}
+	wanted := map[string]bool{}
+	for _, svc := range m.Config.Services {
+		isDependency := o.includeDeps && m.KeepPackages[svc.Name] == nil
+		wanted[nameOf(svc)] = wanted[nameOf(svc)] || op.isNamed(svc.Name) || isDependency
+	}
+	for _, svc := range m.Config.Services {
+		if name := nameOf(svc); name != "" && wanted[name] {
+			chosen = append(chosen, svc)
+		}
+	}
+	return chosen
+}
+
+// pullOne sends a service's image to the cluster.
+func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.Service, quiet bool) (api.ImageVersion, error) {
+	only := *m.Config
+	only.Services = []*config.Service{svc}
+	var progress client.Progress
+	if !quiet {
+		show := op.display()
+		defer show.Close()
+		progress = op.showing(show)
+		progress.Note = nil // the table at the end says what each tag names
+	}
+	ch, err := op.flows(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
+		client.UploadOptions{System: op.req.System, InsecureRegistries: strings.Join(op.insecure, ",")})
+	if err != nil {
+		return api.ImageVersion{}, err
+	}
+	return ch.Request.Images[state.SortedKeys(ch.Request.Images)[0]], nil
+}
+
+func renderPulled(results []pulledImage, running map[string]api.ServiceImage, p painter, width int) string {
+	if len(results) == 0 {
+		return "There is no image to pull.\n"
+	}
+	var t table
+	t.head(p, "SERVICE", "IMAGE", "RESULT")
+	for _, pulled := range results {
+		old, result := running[pulled.Service], plain("up to date")
+		switch {
+		case !pulled.Changed:
+		case old.Package == "":
+			result = plain("pulled")
+		case old.Version != "" && pulled.Version != "" && old.Version != pulled.Version:
+			result = cell{old.Version + " → " + pulled.Version, p.yellow}
+		default:
+			result = cell{image.ShortDigest(cmp.Or(old.Digest, old.Package)) + " → " + image.ShortDigest(pulled.Digest), p.yellow}
+		}
+		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
+	}
+	if slices.ContainsFunc(results, func(pulled pulledImage) bool { return pulled.Changed }) {
+		return t.render(width) + "\nNothing has restarted. To deploy these images: isonomia up\n"
+	}
+	return t.render(width)
+}

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newUpCommand(c *console) *cobra.Command {
+	op := &operation{console: c, kind: deployKind, asksOnlyIfItCan: true, options: deployOptions{isUp: true}}
+	var waitSeconds uint
+	cmd := &cobra.Command{
+		Use:   "up [SERVICE...]",
+		Short: "Deploy the Compose project in this directory, as docker compose up does",
+		Long: "Deploy the Compose project in the current directory, or only the named services and what they need. The command shows the\n" +
+			"plan, asks if it has a terminal, and waits until the services are healthy. It does not show their output: isonomia logs does.\n\n" +
+			"This is isonomia deploy with Docker's defaults. A service keeps its deployed image until its image changes in the file, or you\n" +
+			"use isonomia pull, --pull always or --build. Stopped services start, and services that the file no longer has keep running.\n\n" +
+			"If an update fails, everything goes back to what ran before, and the exit code is 4. If nothing ran before, the other\n" +
+			"services keep running, and the exit code is 1.\n\n" +
+			"Outside the project's directory, --system deploys the Compose files and variables that the cluster keeps.",
+		Example:           "  isonomia up\n  isonomia up --build web\n  isonomia pull && isonomia up -d\n  isonomia up --system shop --pull always   # without a checkout",
+		ValidArgsFunction: completeServices(c),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			op.options.services = args
+			op.project.fromCluster = op.lacksCheckout(cmd)
+			if waitSeconds > 0 {
+				op.timeout = time.Duration(min(waitSeconds, maxWaitSeconds)) * time.Second
+			}
+			return op.runDeploy(cmd.Context(), ".")
+		},
+	}
+	op.deployFlags(cmd)
+	op.inputFlags(cmd)
+	c.dockerFlags(cmd)
+	dryRunFlag(cmd, &op.dryRun)
+	cmd.Flags().BoolP("detach", "d", false, "has no effect: the services always run in the background")
+	cmd.Flags().UintVar(&waitSeconds, "wait-timeout", 0, "stop waiting after this many `SECONDS`; the deployment goes on")
+	acceptFlags(cmd, "wait", "quiet-pull", "quiet-build", "no-color")
+	return cmd
+}
+
+const maxWaitSeconds = 1 << 30 // more would overflow a Duration
+
+// checkNoDataAtStake lets up and down go ahead without a terminal and without --yes.
+func (op *operation) checkNoDataAtStake() error {
+	what := ""
+	switch {
+	case op.deleteState:
+		what = "--volumes deletes data"
+	case op.req.AbandonVolumes:
+		what = "--abandon-volumes leaves data behind"
+	case len(op.imports.replaced) > 0:
+		what = "the import replaces the data of " + strings.Join(op.imports.replaced, ", ")
+	default:
+		return nil
+	}
+	return usagef("add --yes to go ahead without being asked", "%s, and there is no terminal to ask on", what)
+}
+
+// dependentsIn returns, for each service of a model, the services that wait for it to start.
+func dependentsIn(m *config.Model) map[string][]string {
+	dependents := map[string][]string{}
+	for _, svc := range m.Services {
+		for _, needed := range slices.Concat(slices.Collect(maps.Values(svc.DependsOn)), svc.ActivatesAfter) {
+			dependents[needed] = append(dependents[needed], svc.Name)
+		}
+	}
+	return dependents
+}
+
+// othersHaveStarted returns when to stop watching a deployment that is not rolled back: once a service has failed, and all that
+// do not wait for a failed one run. The cluster retries the failed ones for ever.
+func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
+	blocked := map[string]bool{}
+	var block func(service string)
+	block = func(service string) {
+		if blocked[service] {
+			return
+		}
+		blocked[service] = true
+		for _, dependent := range op.dependents[service] {
+			block(dependent)
+		}
+	}
+	return func(ev api.WatchEvent) bool {
+		for _, in := range ev.Status.Instances {
+			// A retry can begin between two events, so the reason of the deployment counts too.
+			if !in.Obsolete && (in.Phase == api.PhaseFailed || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
+				block(in.Service)
+			}
+		}
+		isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && !blocked[svc.Name] }
+		return ev.Outcome == api.OutcomeStuck && !slices.ContainsFunc(ev.Status.Services, isUnderWay)
+	}
+}
+
+// keptRunning explains the end of a deployment that has failed and is not rolled back.
+func (op *operation) keptRunning(last api.WatchEvent, err error) error {
+	running := map[string]bool{}
+	for _, in := range last.Status.Instances {
+		if in.Phase == api.PhaseActive && !in.Obsolete && isProgram(in) {
+			running[in.Service] = true
+		}
+	}
+	if len(running) > 0 {
+		op.sayf("These services keep running: %s.", oneLine(strings.Join(state.SortedKeys(running), ", ")))
+		fmt.Fprint(op.talk(), renderURLs(last.Status, op.paint()))
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok && strings.HasPrefix(e.Message, deployKind+" is stuck") {
+		e.Message = fmt.Sprintf("a service has failed, and is tried again: %s", last.Why)
+		e.Hint += ". Correct the project and run this command again, or stop everything with isonomia down"
+	}
+	return err
+}
