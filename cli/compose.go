@@ -28,6 +28,8 @@ type composition struct {
 
 	projectName string // Docker's -p
 	retranslate bool
+	// omitsRepeatedWarnings keeps the output of a daily command short.
+	omitsRepeatedWarnings bool
 	// load reads the project with what the cluster knows of it; nil without a cluster.
 	load func(context.Context, compose.Options) (*compose.Project, error)
 }
@@ -56,6 +58,9 @@ func (c *console) retranslateFlag(cmd *cobra.Command) {
 func (p *composition) options(path string) (opts compose.Options, ok bool) {
 	opts = p.flags
 	opts.Dir, opts.Environ = path, os.Environ()
+	if p.projectName != "" {
+		opts.Environ = append(opts.Environ, "COMPOSE_PROJECT_NAME="+p.projectName)
+	}
 	info, err := os.Stat(path)
 	switch ext := strings.ToLower(filepath.Ext(path)); {
 	case (ext == ".yaml" || ext == ".yml") && (err != nil || !info.IsDir()):
@@ -118,14 +123,20 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 		return nil, c.modelError(&client.ModelError{Diagnostics: failures, Source: yaml})
 	}
 	shown := cmp.Or(c.compose.model, &compose.Model{}).Diagnostics
+	repeated := 0
 	for _, d := range m.Diagnostics {
 		switch one := (config.Diagnostics{d}); {
 		case slices.ContainsFunc(shown, func(old config.Diagnostic) bool { return old.Subject == d.Subject && old.Summary == d.Summary }):
 		case c.json:
 			warnings = append(warnings, one.Error()+". "+d.Hint)
+		case c.compose.omitsRepeatedWarnings && m.WasShown(d):
+			repeated++
 		default:
 			fmt.Fprintln(c.err, one.Text(yaml, c.width, c.colorErr))
 		}
+	}
+	if repeated > 0 && c.compose.model == nil {
+		c.note("the Compose files still have " + count(repeated, "warning") + " of the last deployment. To see them again: isonomia config check")
 	}
 	c.compose.model = m
 	return warnings, nil

@@ -82,6 +82,7 @@ func (op *operation) loadForCluster(ctx context.Context, dir string) (m *client.
 		return nil, err
 	}
 	op.compose.load = op.loadProject
+	op.compose.omitsRepeatedWarnings = op.options.isUp
 	load := client.LoadOptions{Values: op.given, Inventories: op.inventories}
 	if op.project.fromCluster {
 		m, err = op.loadCompose(ctx, op.compose.flags, load)

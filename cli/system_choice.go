@@ -77,7 +77,8 @@ func isSet(cmd *cobra.Command, flag string) bool {
 // onOneSystem is false also for the commands whose --system only narrows what they do for all.
 func onOneSystem(cmd *cobra.Command) bool {
 	flag := cmd.Flags().Lookup("system")
-	return flag != nil && flag.DefValue == api.DefaultSystem && !isSet(cmd, "all")
+	allSystems := isSet(cmd, "all") && cmd.Annotations[dockerVerb] == "" // Docker's --all means all containers
+	return flag != nil && flag.DefValue == api.DefaultSystem && !allSystems
 }
 
 // readsModel reports whether the command takes its system from the model that it is given.

@@ -157,7 +157,7 @@ func (s *imageShipment) isFresh(old pack.Known) bool {
 	return keep > 0 && age <= keep && !s.rebuild
 }
 
-func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
+func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err error) {
 	at, registry := s.pkg.Location, pack.RegistryOf(s.pkg.Location)
 	pinned := strings.Contains(at, "@")
 	old, hasOld := s.deployed()
@@ -172,12 +172,21 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	case s.model.NeverPull:
 		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the system does not have it, and --pull never forbids to ask its registry"))
 	}
+	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the key of a service that does not keep its image
+	if k, ok := s.images[lookup]; ok && s.suits(k) {
+		return k, nil
+	}
+	defer func() {
+		if err == nil {
+			s.images[lookup] = k
+		}
+	}()
 	have := ""
 	if mayStay && !s.rebuild && s.has.Flat == "" {
 		have = old.Said.Digest
 	}
 	var p *pack.Pulled
-	err := s.outages[registry]
+	err = s.outages[registry]
 	if err == nil || !hasOld {
 		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: canDoWithout,
 			Tags: s.cache, Have: have,

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -228,4 +229,11 @@ func (p *Project) includedEnvs() (all []readEnv) {
 		all = append(all, file)
 	}
 	return all
+}
+
+func warningID(summary string) string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(summary))) }
+
+// WasShown reports whether the last deployment had the same warning about the files.
+func (m *Model) WasShown(d config.Diagnostic) bool {
+	return d.Severity == config.SeverityWarning && slices.Contains(m.project.deployed.Warnings, warningID(d.Summary))
 }

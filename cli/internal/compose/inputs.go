@@ -36,6 +36,8 @@ type inputs struct {
 	Paths     map[string]storedPath `json:"paths,omitempty"`
 	Builds    map[string]string     `json:"builds,omitempty"` // the tags of built images, by the service's name in the model
 	Passwords []storedPassword      `json:"passwords,omitempty"`
+	// Warnings has the warningID of each warning about the files that the deploying person has seen.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // storedValue is a text in which each password is its index in inputs.Passwords, between two NUL characters.
@@ -139,6 +141,10 @@ func (m *Model) inputs() *inputs {
 	}
 	for _, path := range state.SortedKeys(m.paths) {
 		in.Paths[path] = storedPath{Kind: m.paths[path].kind, Content: m.storeValue(in, m.paths[path].content)}
+	}
+	in.Warnings = slices.Compact(slices.Sorted(slices.Values(m.warnings)))
+	if p.fromCluster { // some warnings need the checkout
+		in.Warnings = p.deployed.Warnings
 	}
 	slices.Sort(in.Hidden)
 	in.Hidden = slices.Compact(in.Hidden)

@@ -175,10 +175,11 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 	for _, service := range services {
 		profiles = slices.Concat(profiles, p.docs.list("services", service, "profiles"))
 	}
+	// Containers have host names that are made from the name, so a checkout in another directory keeps the deployed one.
 	name := details.Environment[consts.ComposeProjectName]
 	var used *loader.Options
 	merged, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
-		o.SetProjectName(cmp.Or(loader.NormalizeProjectName(cmp.Or(name, filepath.Base(p.Dir))), "default"), name != "")
+		o.SetProjectName(cmp.Or(loader.NormalizeProjectName(cmp.Or(name, p.deployed.Name, filepath.Base(p.Dir))), "default"), name != "")
 		o.Profiles, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Interpolate.Substitute = profiles, true, true, p.substitute
 		used = o
 	})

@@ -19,6 +19,8 @@ const maxDiagnostics = 1000
 type report struct {
 	docs        *documents
 	diagnostics config.Diagnostics
+	// advice has the summaries of the warnings about what the files say, as opposed to what this machine lacks.
+	advice []string
 }
 
 func (r *report) fail(at place, hint, format string, args ...any) {
@@ -26,7 +28,11 @@ func (r *report) fail(at place, hint, format string, args ...any) {
 }
 
 func (r *report) warn(at place, hint, format string, args ...any) {
-	r.add(config.SeverityWarning, r.docs.position(at), hint, fmt.Sprintf(format, args...))
+	summary := fmt.Sprintf(format, args...)
+	r.add(config.SeverityWarning, r.docs.position(at), hint, summary)
+	if len(r.advice) < maxDiagnostics {
+		r.advice = append(r.advice, summary)
+	}
 }
 
 func (r *report) add(severity config.Severity, at config.Range, hint, summary string) {

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/consts"
-
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -32,7 +30,7 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 		p.add(config.SeverityError, config.Range{}, "", fmt.Sprintf("the stored Compose files cannot be read: %v", err))
 		return p
 	}
-	opts.Files, opts.Environ = nil, []string{consts.ComposeProjectName + "=" + p.deployed.Name}
+	opts.Files, opts.Environ = nil, nil
 	for _, file := range p.deployed.Project.Main {
 		opts.Files = append(opts.Files, filepath.Join(opts.Dir, filepath.FromSlash(file)))
 	}

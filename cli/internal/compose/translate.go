@@ -50,6 +50,7 @@ type Model struct {
 	paths       map[string]seenPath
 	builtTags   map[string]string
 	secretNames map[password]string
+	warnings    []string
 }
 
 // translator writes one Model.
@@ -71,7 +72,7 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]seenPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
-	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics)}, variables: p.variables,
+	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.advice)}, variables: p.variables,
 		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}}
 	if p.spec != nil {
 		t.write(images)
@@ -88,6 +89,9 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 	for _, d := range t.diagnostics {
 		d.Summary, d.Hint = p.variables.named(d.Summary), p.variables.named(d.Hint)
 		m.Diagnostics = append(m.Diagnostics, d)
+	}
+	for _, summary := range t.report.advice {
+		m.warnings = append(m.warnings, warningID(p.variables.named(summary)))
 	}
 	slices.SortFunc(m.Diagnostics, func(a, b config.Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.Subject.File, b.Subject.File), a.Subject.Line-b.Subject.Line, cmp.Compare(a.Summary, b.Summary))
