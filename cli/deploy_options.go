@@ -53,7 +53,7 @@ func (o *deployOptions) register(cmd *cobra.Command) {
 	flags.BoolVar(&o.noDeps, "no-deps", false, "leave the dependencies of the named services as they are")
 	flags.BoolVar(&o.removeOrphans, "remove-orphans", !o.isUp, "stop the services that are no longer in the Compose file")
 	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if nothing about them has changed")
-	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "start the services that isonomia stop has stopped")
+	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "start the services that a person has stopped")
 	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service of a first deployment fails, leave the others running")
 }
 

@@ -15,7 +15,7 @@ func newDownCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: undeployKind}
 	cmd := &cobra.Command{
 		Use:   "down [SERVICE...]",
-		Short: "Stop and remove a project's containers, as docker compose down does",
+		Short: "Stop and remove a project's containers, and keep its volumes",
 		Long: "Stop and remove the containers of the Compose project in the current directory, or only the named ones. The volumes stay, and\n" +
 			"isonomia up uses them again. This is isonomia undeploy, but a script needs no --yes.\n\n" +
 			"With --volumes the data is deleted too, and a script does need --yes. A last snapshot of each volume is kept.",

@@ -26,7 +26,7 @@ func newImagesCommand(c *console) *cobra.Command {
 	var o imagesOptions
 	cmd := &cobra.Command{
 		Use:   "images [SERVICE...]",
-		Short: "List the image of each service, and whether there is a newer one",
+		Short: "List each service's image, and whether there is a newer one",
 		Long: "List the tag, digest and age of the image that each service runs. The command also asks the registries, from this machine,\n" +
 			"whether a tag now names another image, and whether there are tags with a higher version. It downloads no image, and changes nothing.",
 		Example:           "  isonomia images\n  isonomia images --no-check --system shop\n  isonomia images --json | jq '.[] | select(.update.moved) | .service'",
@@ -105,12 +105,13 @@ func (c *console) printImages(rows []api.ServiceImage, o imagesOptions) error {
 	case len(rows) == 0:
 		fmt.Fprintf(c.out, "No service of system %s runs an image.\n", o.system)
 	default:
-		fmt.Fprint(c.out, c.hinted(renderImages(rows, c.now(), c.paint(), c.wrapWidth())))
+		fmt.Fprint(c.out, c.renderImages(rows))
 	}
 	return nil
 }
 
-func renderImages(rows []api.ServiceImage, now time.Time, p painter, width int) string {
+func (c *console) renderImages(rows []api.ServiceImage) string {
+	p, width := c.paint(), c.wrapWidth()
 	var t table
 	t.head(p, "SERVICE", "REPOSITORY", "TAG", "VERSION", "DIGEST", "AGE", "UPDATE")
 	var moved, newer bool
@@ -118,7 +119,7 @@ func renderImages(rows []api.ServiceImage, now time.Time, p painter, width int) 
 	for _, row := range rows {
 		name, age := image.ParseName(row.Name), ""
 		if !row.Created.IsZero() {
-			age = ago(now, row.Created)
+			age = ago(c.now(), row.Created)
 		}
 		t.row(plain(row.Service), plain(cmp.Or(name.Repository, "(not from a registry)")), plain(name.Tag), plain(row.Version),
 			plain(image.ShortDigest(cmp.Or(row.Digest, row.Package))), plain(age), describeUpdate(row, p))
@@ -135,12 +136,12 @@ func renderImages(rows []api.ServiceImage, now time.Time, p painter, width int) 
 		text += "\n"
 	}
 	if moved {
-		text += "To deploy what a tag names now: isonomia up --pull always SERVICE\n"
+		text += c.hinted("To deploy what a tag names now: isonomia up --pull always SERVICE\n")
 	}
 	if newer {
-		text += "To change to a newer tag, write it into the Compose file, and run isonomia up\n"
+		text += "To change to a newer tag, write it into the Compose file, and deploy that.\n"
 	}
-	return text + renderWarnings(failures, p, width)
+	return text + c.hinted(renderWarnings(failures, p, width))
 }
 
 func describeUpdate(row api.ServiceImage, p painter) cell {

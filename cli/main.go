@@ -76,7 +76,7 @@ func newRootCommand(c *console) *cobra.Command {
 		Short: "Deploy services onto a group of equal machines",
 		Long: "Isonomia deploys services, with their data, onto a group of equal machines: every machine runs this program,\n" +
 			"any of them accepts a deployment, and the work goes on when one of them fails.",
-		Example:       "  isonomia dev --nodes 3 ./examples/stafftracker   # try it on this machine\n  isonomia deploy ./mysystem\n  isonomia status",
+		Example:       "  isonomia up                  # in a directory with a Compose file\n  isonomia deploy ./mysystem   # a model in HCL\n  isonomia status\n  isonomia dev --nodes 3 ./examples/stafftracker   # try it on this machine",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          subcommandOnly,
@@ -105,11 +105,11 @@ func newRootCommand(c *console) *cobra.Command {
 		&cobra.Group{ID: groupLook, Title: "Inspection:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
-	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newDeployCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newPortForwardCommand(c), newRestartCommand(c), newRollbackCommand(c), secrets.Command(c.forSecrets()))
+	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newRestartCommand(c), newRollbackCommand(c))
 	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), newContextCommand(c), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
-	addGroup(root, groupDeploy, newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), modules.Command(c.forModules()))
+	addGroup(root, groupDeploy, newDeployCommand(c), secrets.Command(c.forSecrets()), newInitCommand(c), newPlanCommand(c), newUndeployCommand(c), newAbortCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), modules.Command(c.forModules()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newPromoteCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
-	addGroup(root, groupLook, newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
+	addGroup(root, groupLook, newPortForwardCommand(c), newTopCommand(c), newDFCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), newAddressesCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newImportCommand(c), newVersionCommand(c), newCompletionCommand())
 	root.AddCommand(append(agentHelpers(), newManualCommand())...)
 	root.SetHelpCommand(newHelpCommand())

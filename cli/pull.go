@@ -23,7 +23,7 @@ func newPullCommand(c *console) *cobra.Command {
 	var o pullOptions
 	cmd := &cobra.Command{
 		Use:   "pull [SERVICE...]",
-		Short: "Fetch the images that a project's tags name now, for the next up",
+		Short: "Fetch a project's newest images, for the next up",
 		Long: "Look up the tag of each service's image, and send the cluster what it lacks of those images. Nothing restarts.\n\n" +
 			"This machine remembers the images, and its next isonomia up deploys exactly these. isonomia up --pull always does both in one step.",
 		Example:           "  isonomia pull && isonomia up\n  isonomia pull web\n  isonomia pull --system shop   # without a checkout",
@@ -93,7 +93,7 @@ func (op *operation) pull(ctx context.Context, o pullOptions) error {
 	case op.json:
 		return printList(op.console, results)
 	case !o.quiet:
-		fmt.Fprint(op.out, op.hinted(renderPulled(results, pending.running, op.paint(), op.wrapWidth())))
+		fmt.Fprint(op.out, op.renderPulled(results, pending.running))
 	}
 	return nil
 }
@@ -138,7 +138,8 @@ func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.S
 	return ch.Request.Images[state.SortedKeys(ch.Request.Images)[0]], nil
 }
 
-func renderPulled(results []pulledImage, running map[string]api.ServiceImage, p painter, width int) string {
+func (c *console) renderPulled(results []pulledImage, running map[string]api.ServiceImage) string {
+	p, width := c.paint(), c.wrapWidth()
 	if len(results) == 0 {
 		return "There is no image to pull.\n"
 	}
@@ -158,7 +159,7 @@ func renderPulled(results []pulledImage, running map[string]api.ServiceImage, p 
 		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
 	}
 	if slices.ContainsFunc(results, func(pulled pulledImage) bool { return pulled.Changed }) {
-		return t.render(width) + "\nNothing has restarted. To deploy these images: isonomia up\n"
+		return t.render(width) + c.hinted("\nNothing has restarted. To deploy these images: isonomia up\n")
 	}
 	return t.render(width)
 }

@@ -39,8 +39,8 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	return usagef(hint, "unknown command %q for %q", word, cmd.CommandPath())
 }
 
-// composeVerbs has our commands for those of docker compose.
-var composeVerbs = map[string]string{"up": "deploy", "ps": "status", "down": "undeploy"}
+// composeVerbs has our commands for those of docker compose that we lack.
+var composeVerbs = map[string]string{"build": "up --build", "create": "up", "kill": "stop", "ls": "status --all", "rm": "down"}
 
 // subcommandOnly is for a command that does nothing itself: any argument is a misspelt command.
 func subcommandOnly(cmd *cobra.Command, args []string) error {

@@ -21,7 +21,7 @@ type effect struct {
 	destructive bool // it takes services, data or secrets away
 	asks        bool // by itself, unless --yes is given
 	onSecret    bool
-	reversible  bool // one command undoes it, so a script may mean the directory's project, as it does in Docker
+	asInDocker  bool // a script may mean the Compose project of its directory, because one command undoes this
 }
 
 // effectOf takes a command that it does not know for destructive.
@@ -35,8 +35,6 @@ func effectOf(cmd *cobra.Command) effect {
 		return effect{onSecret: true}
 	case "secret remove":
 		return effect{onSecret: true, destructive: true}
-	case "stop":
-		return effect{destructive: true, reversible: true}
 	case "undeploy", "down", "rollback", "restore", "promote", "gc":
 		return effect{destructive: true, asks: true}
 	}
@@ -63,7 +61,7 @@ func (e effect) choose(terminal, answers, defaultInUse bool) systemChoice {
 		return askForDirectory
 	case e.onSecret && defaultInUse:
 		return refuseAsAmbiguous
-	case e.destructive && !e.reversible, defaultInUse:
+	case e.destructive && !e.asInDocker, defaultInUse:
 		return keepDefault
 	}
 	return takeDirectory
@@ -137,6 +135,8 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 		return err
 	}
 	e, answers := effectOf(cmd), c.canAsk && !c.json && !isSet(cmd, "yes")
+	_, isProject := new(composition).options(cmp.Or(c.dir, "."))
+	e.asInDocker = isProject && cmd.Name() == stopKind
 	choice := e.choose(c.canAsk, answers, false)
 	if ifInUse := e.choose(c.canAsk, answers, true); ifInUse != choice {
 		inUse, err := c.defaultInUse(cmd, args, here)

@@ -58,9 +58,11 @@ func TestSystemOfADirectory(t *testing.T) {
 func TestChoiceOfSystem(t *testing.T) {
 	t.Parallel()
 	dir := myApp(t, map[string]string{"a.hcl": `system = "blog"`})
+	project := myApp(t, map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: web}}"})
 	for _, tc := range []struct {
 		line, typed, env string // without typed, there is no terminal
 		alone            bool   // default is not deployed
+		compose          bool   // the directory has a Compose file, and no model
 		want, says       string // a system, or the code of the error
 	}{
 		{line: "status", typed: "\n", want: "blog"},
@@ -86,6 +88,13 @@ func TestChoiceOfSystem(t *testing.T) {
 		{line: "gc --yes", alone: true, want: "default"},
 		{line: "stop of-blog", want: "default"},
 		{line: "stop of-blog", typed: "y\n", want: "blog", says: ", system blog: "},
+		{line: "stop of-blog", compose: true, want: "blog"},
+		{line: "stop of-default", compose: true, want: "default"},
+		{line: "stop", compose: true, want: "blog"},
+		{line: "down", compose: true, want: "blog"},
+		{line: "ps --all", compose: true, want: "blog"},
+		{line: "ps -p My_Shop", compose: true, env: "lab", want: "my-shop"},
+		{line: "undeploy --yes", compose: true, want: "default"},
 		{line: "abort", typed: "n\n", want: api.CodeAborted},
 	} {
 		n := newFakeNode(t)
@@ -99,6 +108,9 @@ func TestChoiceOfSystem(t *testing.T) {
 		env := map[string]string{"ISONOMIA_NODE": n.socket, "ISONOMIA_SYSTEM": tc.env}
 		c := newConsole(strings.NewReader(tc.typed), nil, &said, func(key string) string { return env[key] })
 		c.dir, c.canAsk = dir, tc.typed != ""
+		if tc.compose {
+			c.dir = project
+		}
 		root := newRootCommand(c)
 		root.SetArgs(strings.Fields(tc.line))
 		cmd, _, _ := root.Find(strings.Fields(tc.line))

@@ -20,7 +20,7 @@ func newUpCommand(c *console) *cobra.Command {
 	var waitSeconds uint
 	cmd := &cobra.Command{
 		Use:   "up [SERVICE...]",
-		Short: "Deploy the Compose project in this directory, as docker compose up does",
+		Short: "Deploy a Compose project, as docker compose up does",
 		Long: "Deploy the Compose project in the current directory, or only the named services and what they need. The command shows the\n" +
 			"plan, asks if it has a terminal, and waits until the services are healthy. It does not show their output: isonomia logs does.\n\n" +
 			"This is isonomia deploy with Docker's defaults. A service keeps its deployed image until its image changes in the file, or you\n" +

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -87,6 +88,7 @@ func TestEveryRouteMatchesOpenAPI(t *testing.T) {
 	n1.queries()
 	n1.ingress()
 	n1.certificates()
+	n1.project()
 	n1.membership(startWorker(t, "w1", n1.testNode))
 
 	for _, pattern := range checkTraffic(t, traffic) {
@@ -302,6 +304,27 @@ func (n tour) alerts() {
 	n.must(n.SetAlertTiming(n.t.Context(), all.Timing))
 	n.ask("DELETE /v1/alerts/silences/"+silence, "")
 	n.ask("DELETE /v1/alerts/receivers/ops", "")
+}
+
+// project also checks that State has the Compose files only encrypted, and that an edit without an effect makes no generation.
+func (n tour) project() {
+	req := api.PlanRequest{System: "project", Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
+	for _, text := range []string{"# hush, one", "# hush, two"} {
+		req.Project = &api.Project{Files: map[string]string{"compose.yaml": text}, Main: []string{"compose.yaml"}, Inputs: []byte(`{}`)}
+		plan, err := n.Plan(n.t.Context(), req)
+		n.must(plan, err)
+		n.must(n.Deploy(n.t.Context(), api.DeployRequest{PlanRequest: req, Proposal: text, Base: plan.Base, Digest: plan.Digest}))
+		got, err := n.Project(n.t.Context(), api.ProjectRequest{System: req.System})
+		if n.must(got, err); got.Generation != 1 || got.Project.Files["compose.yaml"] != text {
+			n.t.Errorf("the cluster has %+v as generation %d, want %q", got.Project, got.Generation, text)
+		}
+	}
+	in, _ := n.fsm.State().Intent(req.System, 1)
+	if _, err := gzip.NewReader(bytes.NewReader(in.Source.Project)); err == nil || bytes.Contains(in.Source.Project, []byte("hush")) {
+		n.t.Errorf("the project is not encrypted: %q", in.Source.Project)
+	}
+	n.get("images?system=project")
+	n.ask("POST /v1/images/check", `{"system": "project"}`)
 }
 
 func (n tour) access() {

@@ -124,7 +124,7 @@ func TestRights(t *testing.T) {
 		"GET /v1/history": true, "GET /v1/graph": true, "GET /v1/systems": true, "GET /v1/tokens": true, "GET /v1/snapshots": true, "GET /v1/volumes": true, "GET /v1/watch": true, "POST /v1/plan": true, "POST /v1/whatif": true,
 		"GET /v1/backup/status": true, "GET /v1/backup/remotes": true, "GET /v1/backup/progress": true, "GET /v1/alerts": true,
 		"GET /v1/certificates": true, "GET /v1/certificates/root": true, "GET /v1/certificates/settings": true,
-		"GET /v1/openapi.json": true, "GET /v1/transfers": true, "GET /v1/entrance": true, "GET /v1/copies": true, "POST /v1/compose": true, "POST /v1/sequence": true} // which look again
+		"GET /v1/openapi.json": true, "GET /v1/transfers": true, "GET /v1/entrance": true, "GET /v1/copies": true, "GET /v1/images": true, "POST /v1/compose": true, "POST /v1/sequence": true} // which look again
 	n := server.New(server.Config{Identity: &mesh.Identity{}})
 	for needs, routes := range n.Routes() {
 		for pattern := range routes {

@@ -185,6 +185,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordMirror()
 	s.recordReloads()
 	s.recordTrialSecrets()
+	s.recordProject()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)

@@ -209,8 +209,9 @@ func TestPullPolicies_Long(t *testing.T) {
 	deployed(t, run(cache, "deploy", "--yes"))
 	a.push("22")
 	for i, r := range []Result{run(cache, "plan", "--json"), run(t.TempDir(), "plan", "--json"), run(cache, "plan", "--json", "--rebuild")} {
-		if got := strings.Count(r.Stdout, "its package changed"); got != i+1 {
+		if got := strings.Count(r.Stdout, `"image": `); got != i+1 {
 			t.Errorf("%d services get the new image, want %d: %s%s", got, i+1, r.Stdout, r.Stderr)
 		}
 	}
+	ordinaryWeek(t, a)
 }

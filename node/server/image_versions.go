@@ -24,11 +24,14 @@ func (n *Server) getImages(r *http.Request) (any, error) {
 }
 
 func (n *Server) checkImages(ctx context.Context, req api.CheckImagesRequest) ([]api.ServiceImage, error) {
-	if n.cfg.CheckImages == nil {
-		return nil, &api.Error{Code: api.CodeFailed, Message: "this node cannot ask registries", Hint: "Run isonomia images on your own machine."}
-	}
 	system := systemOf(req.System)
 	images := n.listImages(ctx, n.known.State(), system)
+	switch {
+	case len(images) == 0:
+		return images, nil
+	case n.cfg.CheckImages == nil:
+		return nil, &api.Error{Code: api.CodeFailed, Message: "this node cannot ask registries", Hint: "Run isonomia images on your own machine."}
+	}
 	n.cfg.CheckImages(ctx, images, func(name string) []byte {
 		secret, _ := n.door.reveal(ctx, api.SecretRequest{System: system, Name: name}) // without a login, the check says how to set one
 		return secret.Value

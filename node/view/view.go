@@ -187,10 +187,11 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 		Outcome: string(in.Outcome)}
 	if g.Number != in.Last {
 		e.Outcome = string(state.Superseded)
-		if next, _ := s.Generation(g.System, g.Number+1); g.Kind == in.Kind && in.Kind != state.KindAuto && isAdjustment(next.Kind) {
+		succeeded := in.Outcome == state.Settled || s.Systems.At(g.System).Settled == g.Intent
+		isAdjustedEarly := in.KeepsRunning && !succeeded
+		if next, _ := s.Generation(g.System, g.Number+1); g.Kind == in.Kind && in.Kind != state.KindAuto && isAdjustment(next.Kind) && !isAdjustedEarly {
 			e.Outcome = string(state.Settled) // else it could not have been adjusted
 		}
-		succeeded := in.Outcome == state.Settled || s.Systems.At(g.System).Settled == g.Intent
 		e.Continued = succeeded && e.Outcome == string(state.Superseded) && !isAdjustment(g.Kind)
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")

@@ -96,6 +96,8 @@ func (t *translator) keepArchive(s *service, archive string) {
 	t.kindOf(archive) // so that the next deployment knows of it
 	if _, isKept := t.project.keptPath(archive); isKept && t.keepPackages(s.name) {
 		t.noteKept(s.at.in("image"), s.Image, "image")
+	} else if t.project.fromCluster {
+		t.fail(s.at.in("image"), needsCheckout, "%s has no deployed image", s.Name)
 	}
 }
 

@@ -82,7 +82,9 @@ func TestTranslation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			has(t, load(t, c.yaml, c.files).Translate(nil), c.want...)
+			m := load(t, c.yaml, c.files).Translate(nil)
+			has(t, m, c.want...)
+			sameWithoutCheckout(t, m)
 		})
 	}
 }
@@ -130,6 +132,7 @@ x-isonomia: {secrets: [LICENSE], plain: [SORT_KEY]}`, files{
 		"sub/compose.yaml": "services: {sub: {image: x, environment: [SUB_SECRET]}}", "sub/.env": "SUB_SECRET=hush6"})
 	m := p.Translate(nil)
 	has(t, m, "!hush", `NAME = "postgres"`, `"pg://me:${secret.DB_PASSWORD}@db"`, `"--password", secret.DB_PASSWORD]`, `"${secret.file}\n"`, "secret.theirs", `"id"`, `"/k"`)
+	sameWithoutCheckout(t, m)
 	delete(m.Secrets, "file-env")
 	want := map[string]string{"DB_PASSWORD": "postgres", "web-ROOT_PASSWORD": "hush1", "LICENSE": "hush2", "MAIL": "smtp://me:hush3@mail",
 		"web-API_TOKEN": "hush $4", "file": "hush5", "sub-SUB_SECRET": "hush6"}

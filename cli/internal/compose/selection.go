@@ -123,7 +123,7 @@ func (t *translator) deployedBlocks() modelBlocks {
 	}
 	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
 	if diags.HasErrors() {
-		t.fail(nil, "Use isonomia deploy, which applies the whole file.", "the deployed model cannot be read: %v", diags)
+		t.fail(nil, "Apply the whole file with the command deploy.", "the deployed model cannot be read: %v", diags)
 		return modelBlocks{}
 	}
 	old := splitModel(d.Model, nil, m)

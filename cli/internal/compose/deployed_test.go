@@ -1,0 +1,270 @@
+package compose
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// deploy returns what a cluster would answer after a deployment of the model. Each package has the id "tree of SERVICE".
+func deploy(t *testing.T, m *Model) *Deployed {
+	t.Helper()
+	has(t, m)
+	raw, err := json.Marshal(m.Stored())
+	d := &Deployed{DeployedProject: api.DeployedProject{Generation: 7, Model: string(m.Source.Files[ModelFile]), Packages: map[string]string{}}}
+	if err != nil || json.Unmarshal(raw, &d.Project) != nil {
+		t.Fatal(err)
+	}
+	for _, s := range m.Config.Services {
+		if len(s.Packages) > 0 {
+			d.Packages[s.Name] = "tree of " + s.Name
+		}
+	}
+	secrets := maps.Clone(m.Secrets)
+	d.Secret = func(name string) (string, error) { return secrets[name], nil }
+	return d
+}
+
+// sameWithoutCheckout checks that the stored project gives the same model and secrets, reads nothing, and is stored again as it was.
+func sameWithoutCheckout(t *testing.T, m *Model) {
+	t.Helper()
+	d := deploy(t, m)
+	p := LoadStored(t.Context(), Options{Deployed: d, Environ: []string{"FROM_SHELL=another", "TAG=another"}})
+	p.Imports = m.project.Imports
+	again := p.Translate(nil)
+	isSameModel(t, again, m)
+	for _, s := range again.Config.Services {
+		if len(s.Packages) > 0 && !s.Packages[0].Registry && again.KeptPackages[s.Name] == nil {
+			t.Errorf("the package of %s would be read from this machine", s.Name)
+		}
+	}
+	if stored := again.Stored(); !reflect.DeepEqual(stored, d.Project) {
+		t.Errorf("stored again as\n%s\nand not as\n%s", stored.Inputs, d.Project.Inputs)
+	}
+}
+
+func isSameModel(t *testing.T, got, want *Model) {
+	t.Helper()
+	has(t, got)
+	if a, b := string(got.Source.Files[ModelFile]), string(want.Source.Files[ModelFile]); a != b || !maps.Equal(got.Secrets, want.Secrets) {
+		t.Errorf("the model is\n%s%q\nand not\n%s%q", a, got.Secrets, b, want.Secrets)
+	}
+}
+
+const shop = `include: [sub/compose.yaml]
+services:
+  web:
+    build: {context: app, args: [BUILD_TOKEN]}
+    env_file: [web.env, {path: optional.env, required: false}]
+    environment: {URL: $URL, TZ: "${TZ:-UTC}", ROOT_PASSWORD: $X, HERE: $FROM_SHELL}
+    secrets: [key, token]
+    configs: [motd]
+    volumes: ['./Settings.php:/s.php', './conf:/conf:ro', './state.db:/state.db', './uploads:/up', './tls.key:/k:ro', '~/media:/media']
+  db: {image: './db.tar', environment: [DB_PASSWORD]}
+secrets: {key: {file: key.txt}, token: {environment: API_TOKEN}}
+configs: {motd: {file: motd.txt}}
+`
+
+var shopFiles = files{
+	".env":    "DB_PASSWORD=hush1\nURL=pg://me:${DB_PASSWORD}@db\nTZ=CET\nX=hush2\nAPI_TOKEN=hush3\nBUILD_TOKEN=hush4\nUNUSED=unused",
+	"web.env": "SMTP_PASSWORD=hush5\nZONE=$TZ", "optional.env": "MODE=fast", "key.txt": "hush6\n", "tls.key": "-----BEGIN PRIVATE KEY-----\nhush7\n",
+	"Settings.php": "x", "conf/a": "x", "state.db": "x", "uploads/a": "x", "motd.txt": "x", "app/Dockerfile": "FROM x", "db.tar": "x",
+	"sub/compose.yaml": "services: {sub: {image: 'sub:$TAG', environment: {SUB_PASSWORD: $SUB_PASSWORD}}}", "sub/.env": "TAG=7\nSUB_PASSWORD='hush8 \"$x\\y'",
+}
+
+func reload(t *testing.T, p *Project, d *Deployed, environ ...string) *Project {
+	t.Helper()
+	again := Load(t.Context(), Options{Dir: p.Dir, Environ: append([]string{"FROM_SHELL=shell"}, environ...), Deployed: d})
+	again.Imports = p.Imports
+	return again
+}
+
+func write(t *testing.T, p *Project, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(p.Dir, name), []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestMissingFilesKeepTheirDeployedValues(t *testing.T) {
+	t.Parallel()
+	for _, missing := range []string{".env", "web.env", "optional.env", "sub/.env", "key.txt", "tls.key", "Settings.php", "conf", "state.db", "uploads", "motd.txt", "app", "app/Dockerfile", "db.tar"} {
+		t.Run(missing, func(t *testing.T) {
+			t.Parallel()
+			p := load(t, shop, shopFiles)
+			p.Imports = true
+			m := p.Translate(nil)
+			d := deploy(t, m)
+			if err := os.RemoveAll(filepath.Join(p.Dir, missing)); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 { // the second deployment from such a checkout has only what the first has stored
+				again := reload(t, p, d).Translate(nil)
+				isSameModel(t, again, m)
+				isData := missing == "state.db" || missing == "uploads"
+				if said := again.Diagnostics.Text(p.Source, 0, false); !isData && !strings.Contains(said, "is missing here") {
+					t.Errorf("no warning in\n%s", said)
+				}
+				d = deploy(t, again)
+			}
+		})
+	}
+}
+
+func TestStoredProject(t *testing.T) {
+	t.Parallel()
+	p := load(t, shop+"  # ${PWD}\n", shopFiles)
+	write(t, p, "compose.override.yaml", "services: {db: {volumes: ['${PWD}/conf:/conf:ro']}}")
+	for _, imports := range []bool{false, true} {
+		p.Imports = imports
+		sameWithoutCheckout(t, reload(t, p, nil, "PWD="+p.Dir).Translate(nil))
+	}
+	stored := reload(t, p, nil, "OTHER_TOKEN=unused").Translate(nil).Stored()
+	if shown := DescribeVariables(stored); strings.Contains(shown, "hush") || !strings.Contains(shown, "TZ=CET") || strings.Contains(string(stored.Inputs), "unused") {
+		t.Errorf("shown:\n%s\nstored: %s", shown, stored.Inputs)
+	}
+}
+
+func TestStoredProjectReadsNothingOfThisMachine(t *testing.T) {
+	t.Parallel()
+	private := filepath.Join(t.TempDir(), "private")
+	if err := os.WriteFile(private, []byte("# hush\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, yaml := range []string{
+		web + "    secrets: [s]\nsecrets: {s: {file: PRIVATE}}", web + "    configs: [c]\nconfigs: {c: {file: PRIVATE}}", web + "    env_file: PRIVATE",
+		web + "include: [PRIVATE]", web + "    build: {dockerfile: PRIVATE}", web + "    volumes: ['../../../../../../..PRIVATE:/p:ro']",
+		"services: {web: {image: ./../../../../../..PRIVATE}}",
+	} {
+		d := deploy(t, load(t, web, nil).Translate(nil))
+		d.Project.Files["compose.yaml"] = strings.ReplaceAll(yaml, "PRIVATE", private)
+		if m := LoadStored(t.Context(), Options{Deployed: d}).Translate(nil); !m.Diagnostics.HasErrors() {
+			t.Errorf("accepted:\n%s", yaml)
+		}
+	}
+}
+
+func TestSingleVariables(t *testing.T) {
+	t.Parallel()
+	const yaml = web + `    environment: {A: $DB_PASSWORD, B: "${API_TOKEN:-none}", C: "${SMTP_PASSWORD:?}", D: $TZ, MAIL_PASSWORD: , ROOT_PASSWORD: $X}`
+	first := files{".env": "DB_PASSWORD=hush1\nAPI_TOKEN=hush2\nSMTP_PASSWORD=hush3\nTZ=CET\nMAIL_PASSWORD=hush4\nX=hush5"}
+	for _, c := range []struct {
+		name, env      string
+		earlierRelease bool
+		want           []string
+	}{
+		{"unset", "", false, []string{"A = secret.DB_PASSWORD", `B = "none"`, "C = secret.SMTP_PASSWORD", `D = ""`, "MAIL_PASSWORD = secret.", "ROOT_PASSWORD = secret."}},
+		{"empty", "DB_PASSWORD=", false, []string{`A = ""`}},
+		{"earlier release", "", true, []string{"A = secret.DB_PASSWORD", "C = secret.SMTP_PASSWORD"}},
+	} {
+		p := load(t, yaml, first)
+		d := deploy(t, p.Translate(nil))
+		if c.earlierRelease {
+			d.Project = nil
+		}
+		write(t, p, ".env", c.env)
+		m := reload(t, p, d).Translate(nil)
+		if has(t, m, c.want...); m.Secrets["SMTP_PASSWORD"] != "hush3" {
+			t.Errorf("%s: %q", c.name, m.Secrets)
+		}
+	}
+}
+
+func TestSecretThatWasSetByHandStays(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+"    environment: {URL: $URL}", files{".env": "DB_PASSWORD=old\nURL=pg://me:${DB_PASSWORD}@db"})
+	d := deploy(t, p.Translate(nil))
+	d.Secret = func(string) (string, error) { return "rotated", nil }
+	if err := os.Remove(filepath.Join(p.Dir, ".env")); err != nil {
+		t.Fatal(err)
+	}
+	for want, environ := range map[string][]string{"rotated": nil, "of the shell": {"DB_PASSWORD=of the shell"}} {
+		if got := reload(t, p, d, environ...).Translate(nil).Secrets; !maps.Equal(got, map[string]string{"DB_PASSWORD": want}) {
+			t.Errorf("%q, want %s", got, want)
+		}
+	}
+	d.Secret = func(string) (string, error) { return "", os.ErrDeadlineExceeded }
+	if !reload(t, p, d).Translate(nil).Diagnostics.HasErrors() {
+		t.Error("a secret that cannot be read was replaced")
+	}
+}
+
+func TestSelection(t *testing.T) {
+	t.Parallel()
+	const yaml = `services:
+  db: {image: 'db:V', volumes: ['data:/data']}
+  web: {image: 'web:V', depends_on: [db], volumes: ['./V:/conf:ro'], x-isonomia: {ingress: {host: V.test, port: 80}}}
+  worker: {image: 'worker:V', environment: {P: $WORKER_PASSWORD}, x-isonomia: {ingress: {host: worker-V.test, port: 80}}}
+  debug: {image: 'debug:V', profiles: [debug]}
+  only-V: {image: 'only:V'}
+volumes: {data: }`
+	up := Selection{KeepsOthers: true, KeepsOrphans: true}
+	only := func(services ...string) Selection {
+		s := up
+		s.Services = services
+		return s
+	}
+	for name, c := range map[string]struct {
+		selection  Selection
+		undeployed []string
+		want       []string
+		setsSecret bool
+	}{
+		"deploy":         {Selection{}, nil, []string{"db:new", "web:new", "worker:new", "only-new", "!old"}, true},
+		"up":             {up, nil, []string{"db:new", "worker:new", "only-new", "only-old", "debug:old", "!files-old", "!old.test"}, true},
+		"remove orphans": {Selection{KeepsOthers: true}, nil, []string{"debug:old", "!only-old"}, true},
+		"one":            {only("web"), nil, []string{"db:new", "web:new", "files-new", `"new.test"`, "worker:old", "worker-old.test", "!files-old", `!"old.test"`, "!only-new", "!worker-new"}, false},
+		"a dependency":   {only("db"), nil, []string{"db:new", "web:old", "files-old", `"old.test"`, "!files-new"}, false},
+		"no deps":        {Selection{Services: []string{"web"}, NoDeps: true, KeepsOthers: true}, nil, []string{"db:old", "web:new", "volume-data"}, false},
+		"a profile":      {only("debug"), nil, []string{"debug:new", "web:old"}, false},
+		"after down":     {only("db"), []string{"worker"}, []string{"db:new", "!worker"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := load(t, strings.ReplaceAll(yaml, "V", "old"), files{"old/a": "", "new/a": "", ".env": "WORKER_PASSWORD=hush"})
+			d := deploy(t, Load(t.Context(), Options{Dir: p.Dir, Profiles: []string{"debug"}}).Translate(nil))
+			d.Undeployed = c.undeployed
+			write(t, p, "compose.yaml", strings.ReplaceAll(yaml, "V", "new"))
+			p = Load(t.Context(), Options{Dir: p.Dir, Deployed: d, Services: c.selection.Services})
+			p.Selection = c.selection
+			m := p.Translate(nil)
+			has(t, m, c.want...)
+			if (len(m.Secrets) > 0) != c.setsSecret {
+				t.Errorf("it sets the secrets %q", state.SortedKeys(m.Secrets))
+			}
+			for _, s := range m.Config.Services {
+				isOld := slices.ContainsFunc(s.Packages, func(pkg config.Package) bool { return strings.HasSuffix(pkg.Location, "old") })
+				if isOld != (m.KeptPackages[s.Name] != nil) {
+					t.Errorf("%s has the packages %v, and keeps %v", s.Name, s.Packages, m.KeptPackages[s.Name])
+				}
+			}
+		})
+	}
+}
+
+func TestBuildsAreKeptUntilAskedFor(t *testing.T) {
+	t.Parallel()
+	const yaml = "services: {web: {build: ., image: mine}}"
+	for edited, builds := range map[string]bool{yaml: false, strings.Replace(yaml, "mine", "other", 1): true, strings.Replace(yaml, "}}", ", pull_policy: build}}", 1): true} {
+		p := load(t, yaml, files{"Dockerfile": ""})
+		d := deploy(t, p.Translate(nil))
+		write(t, p, "compose.yaml", edited)
+		p = reload(t, p, d)
+		if len(p.Translate(nil).Builds) == 0 {
+			t.Errorf("deploy does not build %s", edited)
+		}
+		p.KeepsBuilds = true
+		if m := p.Translate(nil); (len(m.Builds) > 0) != builds || (m.KeptPackages["web"] == nil) != builds {
+			t.Errorf("%s: builds %v, and keeps %v", edited, m.Builds, m.KeptPackages)
+		}
+	}
+}
