@@ -176,7 +176,7 @@ func (p *Project) deployedPasswords(required map[string]bool) storedValues {
 	d, all := &p.deployed, storedValues{}
 	if d.Project == nil { // an earlier release has deployed it, and named each secret after its variable
 		for _, found := range secretReference().FindAllStringSubmatch(d.Model, -1) {
-			if name := found[1]; required[name] {
+			if name := found[1]; required[name] || d.setsSecret(name, name) {
 				d.Passwords = append(d.Passwords, storedPassword{Name: name, Secret: name})
 				all[name] = storedValue(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
 			}
@@ -193,6 +193,27 @@ func (p *Project) deployedPasswords(required map[string]bool) storedValues {
 		return !storedToken().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
 	})
 	return all
+}
+
+// setsSecret reports whether the deployed model gives a container a variable whose value has a secret with a matching name.
+func (d *deployment) setsSecret(variable, secretPattern string) bool {
+	return regexp.MustCompile(`(?m)^ *"?` + regexp.QuoteMeta(variable) + `"? *= .*\bsecret\.` + secretPattern + `\b`).MatchString(d.Model)
+}
+
+// checkNoPasswordIsEmptied protects a project that an earlier release has deployed. The cluster does not have its variables, so
+// an unset one cannot keep its value unless a secret has the same name.
+func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
+	d, at := &t.project.deployed, s.at.in("environment", variable)
+	written := t.docs.written(at)
+	if d.Project != nil || d.Model == "" || written == nil || t.variables.token.MatchString(*s.Environment[variable]) {
+		return
+	}
+	for _, name := range withoutDefault(written.Value) {
+		if t.variables.unset[name] && d.setsSecret(variable, `\w+`) {
+			t.fail(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To empty it, write "+name+"= into .env.",
+				"the variable %s is not set, so %s would lose its deployed password", name, variable)
+		}
+	}
 }
 
 // includedValue returns the deployed value of a variable that only the missing env file of an included project has set.

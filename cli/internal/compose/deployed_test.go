@@ -164,7 +164,8 @@ func TestSingleVariables(t *testing.T) {
 	}{
 		{"unset", "", false, []string{"A = secret.DB_PASSWORD", `B = "none"`, "C = secret.SMTP_PASSWORD", `D = ""`, "MAIL_PASSWORD = secret.", "ROOT_PASSWORD = secret."}},
 		{"empty", "DB_PASSWORD=", false, []string{`A = ""`}},
-		{"earlier release", "", true, []string{"A = secret.DB_PASSWORD", "C = secret.SMTP_PASSWORD"}},
+		{"earlier release", "X=", true, []string{"A = secret.DB_PASSWORD", "C = secret.SMTP_PASSWORD", "MAIL_PASSWORD = secret.", `ROOT_PASSWORD = ""`}},
+		{"earlier release, and no secret of that name", "", true, nil},
 	} {
 		p := load(t, yaml, first)
 		d := deploy(t, p.Translate(nil))
@@ -173,6 +174,12 @@ func TestSingleVariables(t *testing.T) {
 		}
 		write(t, p, ".env", c.env)
 		m := reload(t, p, d).Translate(nil)
+		if c.want == nil {
+			if !strings.Contains(m.Diagnostics.Error(), "ROOT_PASSWORD would lose its deployed password") {
+				t.Errorf("%s: %v", c.name, m.Diagnostics)
+			}
+			continue
+		}
 		if has(t, m, c.want...); m.Secrets["SMTP_PASSWORD"] != "hush3" {
 			t.Errorf("%s: %q", c.name, m.Secrets)
 		}

@@ -158,6 +158,7 @@ func (t *translator) program(s *service) {
 	}
 	env := map[string]expression{}
 	for _, name := range state.SortedKeys(s.Environment) {
+		t.checkNoPasswordIsEmptied(s, name)
 		env[name] = t.withSecrets(s.at.in("environment", name), *s.Environment[name])
 	}
 	setMap(t, s.at.in("environment"), "env", env)

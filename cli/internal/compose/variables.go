@@ -41,11 +41,12 @@ type variables struct {
 	passwords     []password
 	expanded      int             // bytes
 	used          map[string]bool // the variables that were looked up
+	unset         map[string]bool // those of them that the YAML files use, and that have no value
 }
 
 func newVariables() *variables {
 	mark := "secret" + strings.ToLower(rand.Text())
-	return &variables{mark: mark, used: map[string]bool{}, token: regexp.MustCompile(mark + `(\d+)x`)}
+	return &variables{mark: mark, used: map[string]bool{}, unset: map[string]bool{}, token: regexp.MustCompile(mark + `(\d+)x`)}
 }
 
 func (v *variables) isPassword(name, value string) bool {
@@ -120,6 +121,7 @@ func (p *Project) substitute(text string, lookup template.Mapping) (string, erro
 		return p.variables.conceal("", name, p.expand(value)), ok
 	})
 	for _, name := range withoutDefault(text) {
+		p.variables.unset[name] = unset[name]
 		if unset[name] && len(p.diagnostics) < maxDiagnostics {
 			p.add(config.SeverityWarning, p.docs.search(func(value string) bool { return value == text }),
 				"Set it in .env, or write $$ for a dollar sign.", fmt.Sprintf("the variable %s is not set, so it is empty", name))
