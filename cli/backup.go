@@ -201,7 +201,7 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 			}
 			copies = append(copies, text)
 		}
-		t.row(plain(s.System), plain(s.Service), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), agoOrNever(now, s.LastProven, p),
+		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), agoOrNever(now, s.LastProven, p),
 			plain(span(s.RestoreSeconds, "-")), plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
 	}
 	return t.render(width)

@@ -151,6 +151,7 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	}
 	warnings, err := op.translate(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
+	op.req.Labels = op.compose.model.Source.Labels
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
 	if err == nil {
 		op.addProject()

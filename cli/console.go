@@ -14,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/internal/locate"
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
@@ -46,6 +47,7 @@ type console struct {
 	commands        []string     // the names that hints give their --context
 
 	compose composition
+	labels  label.Set // of the system, for a command that works on data
 
 	connected *client.Client // nil until connect
 	clients   []*api.Client  // all that client has returned

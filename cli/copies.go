@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -42,7 +43,7 @@ func nameOfCopy(x api.DataCopy) string {
 	return string(x.Kind)
 }
 
-func renderCopies(list []api.DataCopy, now time.Time, p painter, width int) string {
+func renderCopies(list []api.DataCopy, labels label.Set, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "COPY", "ON", "DATA", "NOTE")
 	for _, x := range list {
@@ -53,7 +54,7 @@ func renderCopies(list []api.DataCopy, now time.Time, p painter, width int) stri
 		if x.Only {
 			notes = append(notes, "only there")
 		}
-		t.row(plain(x.Service), plain(nameOfCopy(x)), plain(placeOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
+		t.row(plain(labels.Of(x.Service)), plain(nameOfCopy(x)), plain(placeOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
 	}
 	return t.render(width)
 }
@@ -68,7 +69,7 @@ func (c *console) showCopies(ctx context.Context, client *api.Client, system, se
 	case len(list) == 0:
 		c.sayf("No copy is known. If data were lost: isonomia snapshots import --help, or isonomia restore --help for --empty")
 	default:
-		_, err = fmt.Fprint(c.out, renderCopies(list, c.now(), c.paint(), c.wrapWidth()))
+		_, err = fmt.Fprint(c.out, renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}
 	return err
 }
@@ -78,7 +79,7 @@ func (c *console) sayOtherCopies(ctx context.Context, client *api.Client, system
 	list, _ := client.Copies(ctx, system, service) // an older agent has no such list
 	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
 	if len(list) > 0 {
-		fmt.Fprint(c.out, "\n"+renderCopies(list, c.now(), c.paint(), c.wrapWidth()))
+		fmt.Fprint(c.out, "\n"+renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -285,7 +286,7 @@ func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.
 	gc, err := op.flows(op.client, op.saying()).Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
-			renderGC(op.out, *gc, op.now())
+			renderGC(op.out, *gc, label.Set{Services: last.Status.Labels}, op.now())
 		}
 	}
 	if err != nil {

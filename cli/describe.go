@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/graph"
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
@@ -88,7 +89,8 @@ func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, erro
 		if !cmd.Flags().Changed("system") {
 			d.name = cmp.Or(m.Config.System, d.name)
 		}
-		return graph.OfModel(d.name, m.Config), nil
+		labels := label.Set{Compose: d.compose.model != nil, Services: m.Source.Labels}
+		return graph.Labelled(graph.OfModel(d.name, m.Config), m.Config, labels), nil
 	}
 	if len(d.given) > 0 {
 		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,7 +57,7 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 		}
 		for _, s := range d.Services {
 			hasServices = true
-			services.row(plain(d.Node), plain(s.System), plain(s.Service), plain(byteSize(s.Bytes)))
+			services.row(plain(d.Node), plain(s.System), plain(cmp.Or(s.Label, s.Service)), plain(byteSize(s.Bytes)))
 		}
 	}
 	text := nodes.render(c.wrapWidth())
@@ -86,7 +87,7 @@ func (c *console) mirrorDisks(disks []api.NodeDisk) string {
 			}
 			var by []string
 			for _, s := range m.Services[:min(len(m.Services), shownServices)] {
-				by = append(by, s.Service+" "+byteSize(s.Bytes))
+				by = append(by, cmp.Or(s.Label, s.Service)+" "+byteSize(s.Bytes))
 			}
 			mirrors.row(plain(d.Node), plain(m.System), plain(role), plain(byteSize(m.Size)), plain(used), plain(strings.Join(by, ", ")))
 		}

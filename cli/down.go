@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -53,14 +54,14 @@ func (op *operation) takeDown(ctx context.Context) error {
 	case len(op.req.Services) > 0 || len(status.Instances)+len(status.Services) > 0:
 		return op.execute(ctx)
 	case op.deleteState && status.Generation > 0:
-		return op.deleteKeptData(ctx)
+		return op.deleteKeptData(ctx, label.Set{Services: status.Labels})
 	}
 	op.sayf("Nothing runs as system %s.", op.req.System)
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
 }
 
 // deleteKeptData is down --volumes for a system that is already down.
-func (op *operation) deleteKeptData(ctx context.Context) error {
+func (op *operation) deleteKeptData(ctx context.Context, labels label.Set) error {
 	req := api.GCRequest{System: op.req.System, DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {
@@ -69,7 +70,7 @@ func (op *operation) deleteKeptData(ctx context.Context) error {
 	if !op.dryRun && len(gc.States) > 0 {
 		var names []string
 		for _, state := range gc.States {
-			names = append(names, state.Service)
+			names = append(names, labels.Of(state.Service))
 		}
 		if !op.yes {
 			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept."); err != nil {
@@ -82,7 +83,7 @@ func (op *operation) deleteKeptData(ctx context.Context) error {
 		}
 	}
 	if op.deleted = gc.States; !op.json {
-		renderGC(op.out, gc, op.now())
+		renderGC(op.out, gc, labels, op.now())
 	}
 	if err := phrase.NotDeleted(gc); err != nil && !op.dryRun {
 		return err

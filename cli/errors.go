@@ -88,7 +88,7 @@ func (c *console) failText(e *api.Error, failed *client.ServiceError) {
 	if e.Where != "" && !strings.Contains(e.Message, e.Where) {
 		where = e.Where + ": "
 	}
-	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(where+wording.Plain(e.Message)))
+	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(c.labels.In(where+wording.Plain(e.Message))))
 	if failed != nil && failed.Output != "" {
 		fmt.Fprintln(c.err, "Its last output:")
 		fmt.Fprint(c.err, indent(cleanText(failed.Output), "  | "))

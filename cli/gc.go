@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -82,7 +83,7 @@ func (g *collection) run(ctx context.Context) error {
 		return g.done(found, "There is nothing to delete.")
 	}
 	if !g.yes {
-		renderGC(g.talk(), found, g.now())
+		renderGC(g.talk(), found, label.Set{}, g.now())
 		if err := g.confirm(ctx, "Delete?"); err != nil {
 			return err
 		}
@@ -101,7 +102,7 @@ func (g *collection) done(gc api.GC, nothing string) error {
 		if err := g.printJSON(gc); err != nil {
 			return err
 		}
-	} else if renderGC(g.out, gc, g.now()); nothing != "" {
+	} else if renderGC(g.out, gc, label.Set{}, g.now()); nothing != "" {
 		g.sayf("%s", nothing)
 	}
 	return phrase.NotDeleted(gc)
@@ -135,9 +136,10 @@ func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
 	}
 }
 
-func renderGC(w io.Writer, gc api.GC, now time.Time) {
+// renderGC lists what gc has found or deleted. The command gc passes no labels, because its --service takes the names of the model.
+func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 	for _, s := range gc.States {
-		line := fmt.Sprintf("data of %s on %s: %s", s.Service, s.Node, s.Why)
+		line := fmt.Sprintf("data of %s on %s: %s", labels.Of(s.Service), s.Node, s.Why)
 		if !s.At.IsZero() && !s.Deleted {
 			line += "; last used " + ago(now, s.At) + " ago"
 		}
@@ -152,9 +154,9 @@ func renderGC(w io.Writer, gc api.GC, now time.Time) {
 		fmt.Fprintln(w, oneLine(line))
 	}
 	for _, k := range gc.Kept {
-		line := fmt.Sprintf("data of %s on %s are kept: %s", k.Service, k.Node, k.Why)
+		line := fmt.Sprintf("data of %s on %s are kept: %s", labels.Of(k.Service), k.Node, k.Why)
 		if k.Node == "" {
-			line = fmt.Sprintf("a snapshot of %s is kept: %s", k.Service, k.Why)
+			line = fmt.Sprintf("a snapshot of %s is kept: %s", labels.Of(k.Service), k.Why)
 		}
 		fmt.Fprintln(w, oneLine(line))
 	}

@@ -111,6 +111,7 @@ func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width i
 		if e.Continued {
 			e.Outcome = api.OutcomeSettled
 		}
+		e.Why = cmp.Or(e.ShownWhy, e.Why)
 		note := e.Why
 		if e.Diff != nil && e.Diff.Summary != "" {
 			note = strings.TrimSuffix(e.Diff.Summary+imageChanges(e.Diff.Changes)+"; "+e.Why, "; ")

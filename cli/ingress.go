@@ -137,6 +137,9 @@ func addPathRows(t *table, path api.IngressPath, p painter) {
 	}
 	for _, b := range path.Backends {
 		to, on := b.Service+":"+b.Port, plain(strings.Join(b.Upstreams, ", "))
+		if b.ContainerPort != 0 {
+			to = fmt.Sprintf("%s:%d", b.Service, b.ContainerPort)
+		}
 		if path.Files != "" {
 			to = "files of " + path.Files
 		}

@@ -33,6 +33,7 @@ func (c *console) clock(at time.Time) string {
 func newLogsCommand(c *console) *cobra.Command {
 	query := api.LogQuery{}
 	var since, until string
+	var verbose bool
 	cmd := &cobra.Command{
 		Use:   "logs [SERVICE...]",
 		Short: "Show the output of all or some services, in order of time",
@@ -52,6 +53,7 @@ func newLogsCommand(c *console) *cobra.Command {
 				return usagef("leave it out for all services", "the name of a service is empty")
 			}
 			query.Service = strings.Join(args, ",")
+			query.Brief = !verbose && !c.json
 			return showLogs(cmd.Context(), c, query)
 		},
 	}
@@ -64,6 +66,7 @@ func newLogsCommand(c *console) *cobra.Command {
 	flags.StringVar(&since, "since", "", "only lines since this `TIME`: RFC 3339, or how long ago, for example 15m")
 	flags.StringVar(&until, "until", "", "only lines up to this `TIME`")
 	flags.StringVar(&query.Grep, "grep", "", "only lines that match this regular `EXPRESSION`; case counts if it has a capital letter")
+	flags.BoolVar(&verbose, "verbose", false, "show every start and end with its ids, also those of jobs that succeed")
 	flags.StringVar(&query.Node, "on", "", "only lines from this `NODE`")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	return cmd
@@ -217,7 +220,7 @@ func (c *console) showEvent(w io.Writer, ev api.Event) error {
 	}
 	p, about := c.paint(), ""
 	if ev.Service != "" {
-		about = p.bold(oneLine(ev.Service)) + ": "
+		about = p.bold(oneLine(cmp.Or(ev.Label, ev.Service))) + ": "
 	}
 	if ev.By != "" {
 		about = p.bold(oneLine(ev.By)) + ": "

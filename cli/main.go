@@ -88,7 +88,11 @@ func newRootCommand(c *console) *cobra.Command {
 			return usagef("see isonomia context list", "--context is empty")
 		}
 		defer c.noteTarget(cmd)
-		return c.chooseSystem(cmd, args)
+		if err := c.chooseSystem(cmd, args); err != nil {
+			return err
+		}
+		c.acceptComposeNames(cmd, args)
+		return nil
 	}
 	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,7 +34,7 @@ func newPlanCommand(c *console) *cobra.Command {
 			if err := op.readModel(cmd.Context(), directory(args)); err != nil {
 				return err
 			}
-			op.req.Explain = explain
+			op.req.Explain = op.modelNames(explain)
 			return op.showDeployPlan(cmd.Context())
 		},
 	}
@@ -133,7 +134,9 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(summary, width), "\n"))
 		}
 	}
-	b.WriteString(renderCost(plan.FailureCost, p, width))
+	if !plan.SameFailureCost {
+		b.WriteString(renderCost(plan.FailureCost, p, width))
+	}
 	b.WriteString(planSQL(plan, p, width))
 	b.WriteString(planPlacements(plan, p, width))
 	return b.String() + renderWarnings(plan.Warnings, p, width)
@@ -162,7 +165,7 @@ func changeTable(changes []api.Change, p painter) *table {
 		if ch.From != "" {
 			where = ch.From + " -> " + ch.Node
 		}
-		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{api.InstanceLabel(ch.Service, ch.Index), p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
+		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{shownName(ch.Service, ch.Label, ch.Index), p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
 	}
 	return t
 }
@@ -172,13 +175,14 @@ func planPauses(plan api.Plan) string {
 	var smooth, paused []string
 	interrupted := map[string]bool{}
 	for _, ch := range plan.Changes {
+		name := oneLine(cmp.Or(ch.Label, ch.Service))
 		switch {
 		case ch.Job:
 		case ch.Pause != "":
-			interrupted[oneLine(ch.Service)] = true
-			paused = append(paused, fmt.Sprintf("%s (%s)", oneLine(ch.Service), oneLine(ch.Pause)))
+			interrupted[name] = true
+			paused = append(paused, fmt.Sprintf("%s (%s)", name, oneLine(ch.Pause)))
 		case ch.Action == "restart":
-			smooth = append(smooth, oneLine(ch.Service))
+			smooth = append(smooth, name)
 		}
 	}
 	smooth = slices.DeleteFunc(smooth, func(service string) bool { return interrupted[service] })
@@ -199,10 +203,10 @@ func planPorts(plan api.Plan, p painter, width int) string {
 	}
 	t := &table{words.Table{Indent: "  "}}
 	for _, r := range plan.Ports {
-		t.row(cell{"+", p.green}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(r.Name), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
+		t.row(cell{"+", p.green}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
 	for _, r := range plan.Released {
-		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(r.Name), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
+		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
 	return "\nReserved ports and ids:\n\n" + t.render(width)
 }
@@ -212,7 +216,11 @@ func planPublic(ports []api.Reservation, width int) string {
 	const most = 20
 	var names []string
 	for _, r := range ports {
-		names = append(names, oneLine(r.Service+"."+r.Name))
+		name := servicePort(r)
+		if r.ContainerPort != 0 {
+			name = fmt.Sprintf("%d (%s)", r.Number, name)
+		}
+		names = append(names, oneLine(name))
 	}
 	if names = slices.Compact(names); len(names) == 0 {
 		return ""
@@ -227,7 +235,7 @@ func planPublic(ports []api.Reservation, width int) string {
 func planPlacements(plan api.Plan, p painter, width int) string {
 	var b strings.Builder
 	for _, pl := range plan.Placements {
-		fmt.Fprintf(&b, "\n%s\n", p.bold(oneLine(pl.Service)))
+		fmt.Fprintf(&b, "\n%s\n", p.bold(oneLine(cmp.Or(pl.Label, pl.Service))))
 		t := &table{words.Table{Indent: "  "}}
 		addReasons(t, "on", p.green, pl.On)
 		addReasons(t, "not", p.dim, pl.Not)

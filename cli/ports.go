@@ -63,7 +63,7 @@ func renderTraffic(ports []api.Reservation, p painter, width int) string {
 			}
 		}
 		if counted {
-			t.row(plain(r.System), plain(r.Service), plain(r.Name), plain(strconv.Itoa(r.Number)), plain(strconv.FormatUint(sum.Connections, 10)),
+			t.row(plain(r.System), plain(cmp.Or(r.Label, r.Service)), plain(portName(r)), plain(strconv.Itoa(r.Number)), plain(strconv.FormatUint(sum.Connections, 10)),
 				plain(strconv.FormatUint(sum.Received, 10)), plain(strconv.FormatUint(sum.Sent, 10)))
 		}
 	}
@@ -82,7 +82,7 @@ func renderPorts(ports []api.Reservation, p painter, width int) string {
 		if several {
 			system = r.System
 		}
-		t.row(plain(r.Resource), plain(strconv.Itoa(r.Number)), plain(system), plain(r.Service), plain(r.Name), plain(r.Scope), plain(r.Node), plain(portWay(r)), cell{portNote(r), p.yellow})
+		t.row(plain(r.Resource), plain(strconv.Itoa(r.Number)), plain(system), plain(cmp.Or(r.Label, r.Service)), plain(portName(r)), plain(r.Scope), plain(r.Node), plain(portWay(r)), cell{portNote(r), p.yellow})
 	}
 	return t.render(width) + renderReach(sorted, several, p, width)
 }
@@ -94,7 +94,7 @@ func renderReach(ports []api.Reservation, several bool, p painter, width int) st
 		if r.Reach == nil {
 			continue
 		}
-		port := r.Service + "." + r.Name
+		port := servicePort(r)
 		if several {
 			port = r.System + "/" + port
 		}
@@ -125,6 +125,22 @@ func renderReach(ports []api.Reservation, several bool, p painter, width int) st
 		}
 	}
 	return "\n" + t.render(width)
+}
+
+// portName returns a port's name in the model, or "port 80" for a port of a Compose project.
+func portName(r api.Reservation) string {
+	if r.ContainerPort != 0 {
+		return "port " + strconv.Itoa(r.ContainerPort)
+	}
+	return r.Name
+}
+
+// servicePort returns "web.http", or "web:80" for a port of a Compose project.
+func servicePort(r api.Reservation) string {
+	if r.ContainerPort != 0 {
+		return r.Service + ":" + strconv.Itoa(r.ContainerPort)
+	}
+	return r.Service + "." + r.Name
 }
 
 // portWay returns how connections reach the service, or "several" if that differs between nodes.

@@ -54,6 +54,9 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				c.sayf("There are no snapshots. Take one: isonomia snapshot SERVICE")
 				return nil
 			}
+			for i, s := range list {
+				list[i].Service = c.labels.Of(s.Service)
+			}
 			_, err = c.out.Write([]byte(renderSnapshots(list, c.now(), c.paint(), c.wrapWidth())))
 			return err
 		}),
@@ -136,7 +139,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 					s.With = nil
 					taken = append(taken, s)
 					if !c.json {
-						c.sayf("%s", snapshotText(s))
+						c.sayf("%s", c.labels.In(snapshotText(s)))
 					}
 				}
 			})
@@ -266,7 +269,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				return err
 			}
 			if takeOver && !force && !c.json {
-				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", strings.Join(restoredServices(wanted), " or "))
+				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", c.labels.In(strings.Join(restoredServices(wanted), " or ")))
 			}
 			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
@@ -377,6 +380,7 @@ func restoredServices(reqs []api.RestoreRequest) (names []string) {
 }
 
 func sayRestored(c *console, done api.Restored) {
+	done.Service = c.labels.Of(done.Service)
 	if done.Node == "" {
 		if p := done.Promotion; p != nil {
 			c.sayf("The replica of %s on %s becomes its primary: %s. See isonomia status.", oneLine(done.Service), oneLine(p.Node), p.Loss())
@@ -391,7 +395,7 @@ func sayRestored(c *console, done api.Restored) {
 	c.sayf("%s on %s has the data of snapshot %d again (%s), now also listed as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
 	if done.Warning != "" {
-		c.sayf("warning: %s", oneLine(done.Warning))
+		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))
 	}
 	if done.Omitted != "" {
 		c.sayf("All tables are back, but this could not be built from them: %s. Fix the cause, and build it again.", oneLine(done.Omitted))

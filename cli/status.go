@@ -134,8 +134,9 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	instances := sortedInstances(s.Instances)
 	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
-		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
-			plain(in.Version), plain(instanceNote(in, now)))
+		note := strings.Trim(instanceNote(in, now)+"; "+commandNameNote(in, instances), "; ")
+		t.row(plain(shownName(in.Service, in.Label, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
+			plain(in.Version), plain(note))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
 			addReplicas(&t, s.Replicas, in.Service, now, p)
 		}
@@ -143,7 +144,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	b.WriteString(t.render(width))
 	for _, in := range s.Instances {
 		if in.Output != "" {
-			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(api.InstanceLabel(in.Service, in.Index)), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
+			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(shownName(in.Service, in.Label, in.Index)), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
 		}
 	}
 	return b.String()
@@ -187,10 +188,10 @@ func leaderText(leader string) string {
 	return "leader " + oneLine(leader)
 }
 
-// sortedInstances orders by service and node, the newest generation first.
+// sortedInstances orders by service and node, the newest generation first. A Compose project's mounts and volumes come last.
 func sortedInstances(list []api.Instance) []api.Instance {
 	return slices.SortedStableFunc(slices.Values(list), func(a, b api.Instance) int {
-		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(b.Generation, a.Generation))
+		return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(b.Generation, a.Generation))
 	})
 }
 
@@ -255,21 +256,25 @@ func relayNotes(in api.Instance) (notes []string) {
 	return notes
 }
 
-// portList returns "8001" for a single port, "admin=8001 http=8002" for several.
+// portList returns "8001" for a single port, "admin=8001 http=8002" for several, and "8080:80 8443:443" in a Compose project.
 func portList(in api.Instance) string {
 	ports := in.Ports
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(ports)) {
 		at := fmt.Sprint(ports[name])
+		inside := in.ContainerPorts[name]
+		if inside != 0 {
+			at += fmt.Sprintf(":%d", inside)
+		}
 		if in.Sockets[name] != "" {
 			at = "unix"
 		} else if in.ClosedPorts[name] != 0 {
 			at += "(cluster)"
 		}
-		if len(ports) == 1 {
-			return at
+		if len(ports) > 1 && inside == 0 {
+			at = name + "=" + at
 		}
-		parts = append(parts, name+"="+at)
+		parts = append(parts, at)
 	}
 	return strings.Join(parts, " ")
 }

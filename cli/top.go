@@ -158,7 +158,7 @@ func (v topView) renderServices(instances []api.InstanceUsage, p painter) string
 		if in.Restarts != nil {
 			restarts = strconv.Itoa(*in.Restarts)
 		}
-		t.row(plain(system), plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), usedOf(in.Used.CPU, in.Reserved.CPU, inCores, p), usedOf(in.Used.Memory, in.Reserved.Memory, inBytes, p),
+		t.row(plain(system), plain(shownName(in.Service, in.Label, in.Index)), plain(in.Node), usedOf(in.Used.CPU, in.Reserved.CPU, inCores, p), usedOf(in.Used.Memory, in.Reserved.Memory, inBytes, p),
 			plain(received), plain(sent), plain(restarts), cell{phase, p.dim})
 	}
 	t.alignRight(3, 7)

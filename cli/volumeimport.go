@@ -14,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/internal/image/intake"
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -35,7 +36,7 @@ func (f *importFlags) register(cmd *cobra.Command) {
 }
 
 // sources returns those of --import by service.
-func (f *importFlags) sources(m *config.Model) (map[string]string, error) {
+func (f *importFlags) sources(m *config.Model, labels label.Set) (map[string]string, error) {
 	var volumes []string
 	for _, svc := range m.Services {
 		if svc.DataVolume() != "" {
@@ -45,6 +46,9 @@ func (f *importFlags) sources(m *config.Model) (map[string]string, error) {
 	all := map[string]string{}
 	for _, arg := range f.given {
 		volume, source, _ := strings.Cut(arg, "=")
+		if !slices.Contains(volumes, volume) {
+			volume = labels.Find(volume)
+		}
 		if source == "" || all[volume] != "" || !slices.Contains(volumes, volume) {
 			return nil, usagef("the volumes are: "+cmp.Or(strings.Join(volumes, ", "), "none"), "--import %q: write VOLUME=SOURCE, once for a volume", arg)
 		}
@@ -86,7 +90,12 @@ func (op *operation) importData(ctx context.Context, m *config.Model) error {
 		case err != nil:
 			return v.explain(err)
 		default:
-			op.sayf("%s gets %s: %s.", v.service, oneLine(v.Shown), byteSize(v.survey.Bytes))
+			name := cmp.Or(op.req.Labels[v.service], v.service)
+			source := v.Shown
+			if name == label.Mount(source) {
+				source = "a copy of that directory"
+			}
+			op.sayf("%s gets %s: %s.", oneLine(name), oneLine(source), byteSize(v.survey.Bytes))
 		}
 		op.req.Imports[v.service] = plan.ComingImport
 	}
@@ -102,7 +111,7 @@ func (op *operation) importData(ctx context.Context, m *config.Model) error {
 }
 
 func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen []volumeImport, err error) {
-	given, err := op.imports.sources(m)
+	given, err := op.imports.sources(m, label.Set{Services: op.req.Labels})
 	data := cmp.Or(op.compose.model, &compose.Model{}).Data
 	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
 		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,7 +88,7 @@ func (w *watcher) showUnsaved(ctx context.Context, show progress.Display, since 
 			return
 		}
 		if e.System == w.system && e.At.After(since) && (e.Kind == api.EventSetAside || e.Kind == api.EventLeftOut) {
-			show.Line(fmt.Sprintf("  %s on %s: %s", oneLine(e.Service), oneLine(e.Node), oneLine(e.Message)))
+			show.Line(fmt.Sprintf("  %s on %s: %s", oneLine(cmp.Or(e.Label, e.Service)), oneLine(e.Node), oneLine(e.Message)))
 		}
 	}
 }
@@ -111,7 +112,7 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 	var doing []string
 	for _, in := range ev.Status.Progress.Waiting {
 		if in.Phase == api.PhaseStarting || in.Phase == api.PhaseStopping {
-			doing = append(doing, in.Phase+" "+oneLine(in.Service))
+			doing = append(doing, in.Phase+" "+oneLine(cmp.Or(ev.Status.Labels[in.Service], in.Service)))
 		}
 	}
 	bar.Set(int64(ev.Status.Progress.Done), int64(ev.Status.Progress.Total), strings.Join(doing, ", "))
@@ -173,8 +174,10 @@ func phaseLine(in api.Instance, p painter) string {
 	if paint != nil {
 		phase = paint(phase)
 	}
-	line := fmt.Sprintf("  %s on %s: %s", oneLine(api.InstanceLabel(in.Service, in.Index)), oneLine(in.Node), phase)
-	if in.Reason != "" && in.Phase != api.PhaseActive {
+	line := fmt.Sprintf("  %s on %s: %s", oneLine(shownName(in.Service, in.Label, in.Index)), oneLine(in.Node), phase)
+	if by, stoppedByHand := strings.CutPrefix(in.Reason, "stopped by "); stoppedByHand && in.Phase == api.PhaseStopped {
+		line += " by " + oneLine(by)
+	} else if in.Reason != "" && in.Phase != api.PhaseActive {
 		line += ", " + oneLine(in.Reason)
 	}
 	if in.Attempts > 1 && !strings.Contains(line, "attempt") {

@@ -44,7 +44,7 @@ func TestCompose_Long(t *testing.T) {
 	p.write("compose.yaml", composeFile)
 
 	plan := p.cli("plan", p.dir)
-	says(t, plan, 0, "DB_PASSWORD", "volume-shared")
+	says(t, plan, 0, "DB_PASSWORD", "volume shared")
 	if secrets, err := p.node.API().Secrets(t.Context(), p.system); err != nil || len(secrets) > 0 || strings.Contains(plan.Stdout+plan.Stderr, "hush") {
 		t.Fatalf("the plan has stored or shown a secret: %v, %v", secrets, err)
 	}
@@ -57,7 +57,9 @@ func TestCompose_Long(t *testing.T) {
 
 	p.write(".env", "DB_PASSWORD=hush-two\n")
 	p.write("conf/web.conf", "v2\n")
-	says(t, p.cli("deploy", "--yes", p.dir), 0, "secret DB_PASSWORD changed")
+	says(t, p.cli("deploy", "--yes", p.dir), 0, "secret DB_PASSWORD changed", "the mount ./conf/web.conf changed")
+	says(t, p.cli("snapshot", "shared", "./first"), 0, "volume shared", "mount ./first")
+	says(t, p.cli("logs", "My_DB"), 0, "container started")
 	p.prints("web", "echo $URL; cat /etc/web.conf", "db://me:hush-two@My_DB v2")
 	p.prints("my-db", "cat /data/row /run/secrets/key", "kept hush-two")
 	failedUpdateIsUndone(p)

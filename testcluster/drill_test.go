@@ -185,7 +185,7 @@ func TestDrillOfAnApplication_Long(t *testing.T) {
 
 	deployed(t, p.up(fmt.Sprintf(drilledProject, `tunnel: {<<: *program, tmpfs: /data, command: ["[ -z $$ISONOMIA_DRILL ] || busybox nslookup edge.invalid; exec sleep 1d"]}
   cache: {<<: *program, command: ["exec sleep 1d"], x-isonomia: {backups: {offsite: false, freeze: true}}}`)))
-	says(t, cli(t, n, "drill", "volume-uploads", "--fresh"), 0, "of volume-rows: passed", "left out cache: the backup has no data", "left out tunnel: it may need edge.invalid")
+	says(t, cli(t, n, "drill", "volume-uploads", "--fresh"), 0, "of volume rows: passed", "left out cache: the backup has no data", "left out tunnel: it may need edge.invalid")
 	awaitOutput(t, n, "it left out cache, tunnel (", "events")
 	entries, err := n.API().Timeline(t.Context(), "default", "volume-rows")
 	if err != nil || !strings.Contains(fmt.Sprint(entries), "it left out cache, tunnel (") {

@@ -51,7 +51,11 @@ func TestScreenTellsTheTruth_Long(t *testing.T) {
 	shows("status --system shop", "If a node dies: no service goes down")
 
 	plan := "plan --system shop " + m.WithVersion("2").Write(t)
-	shows(plan, "without an interruption: web", "If a node dies: no service goes down")
+	shows(plan, "without an interruption: web")
+	if r := cli(t, n1, strings.Fields(plan)...); strings.Contains(r.Stdout, " dies") {
+		t.Errorf("a plan that keeps the protection repeats it:\n%s", r.Stdout)
+	}
+	shows("plan --system shop "+Model{Services: []Service{{Name: "web", Modes: []string{"print=1"}}}}.Write(t), "dies: web is down")
 	if err := os.WriteFile(filepath.Join(c.Node(1).DataDir(), "state", "shop", "web", "cache"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+const portsAttribute = "ports"
+
 // attributesOf returns what people want to know of a service. People write passwords into commands, environments,
 // settings and URLs, and a catalogue is passed around, so none of these is shown.
 func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []api.GraphAttribute {
@@ -34,7 +36,7 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	default:
 		add("package", origins...)
 	}
-	add("ports", each(s.Ports, portText)...)
+	add(portsAttribute, each(s.Ports, portText)...)
 	add("runs", demandText(s.OnDemand))
 	if s.OnDemand != nil {
 		add("time zone", s.OnDemand.TimeZone)

@@ -349,7 +349,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add(packageChanged)
 	}
 	for _, k := range changedKeys(x.Uses, y.Uses) {
-		add("the package %s changed, which it uses", k)
+		out = append(out, describeUse(s, b.System, k, x.Uses[k], y.Uses[k]))
 	}
 	if !slices.Equal(x.Command, y.Command) {
 		add("its command changed")
@@ -427,6 +427,21 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		out = []string{"it starts anew"}
 	}
 	return append(out, networkChanges(a, b)...)
+}
+
+// describeUse says how a package that an instance uses has changed, from one tree to another. In a Compose project such a package
+// is a read-only mount, which people see under its label.
+func describeUse(s *state.State, system, name, from, to string) string {
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	switch {
+	case !IsComposeProject(in.Source):
+		return "the package " + name + " changed, which it uses"
+	case from == "":
+		return "the package " + name + " was added"
+	case to == "":
+		return "the package " + name + " was removed"
+	}
+	return "the package " + name + " changed"
 }
 
 func fromTo(a, b int) string {
@@ -537,7 +552,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
 		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning,
-		Format: pr.Source.Format, Project: pr.Source.Project}
+		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels}
 	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.changes(p)
 	s.ingresses(p)

@@ -197,6 +197,8 @@ type Begin struct {
 	KeepsRunning bool         `cbor:"23,keyasint,omitempty" json:",omitempty"`
 	// RestoresSecrets has the earlier versions that a rollback makes the present ones again, by the name of the secret.
 	RestoresSecrets map[string]uint64 `cbor:"24,keyasint,omitempty" json:",omitempty"`
+	// Labels are those of the new intent's Source.
+	Labels map[string]string `cbor:"30,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.

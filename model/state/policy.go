@@ -16,6 +16,8 @@ type Source struct {
 	Project []byte `cbor:"4,keyasint,omitempty" json:"project,omitempty"`
 	// Images describes the packages that are container images. It has the keys of Intent.Packages.
 	Images map[string]ImageVersion `cbor:"5,keyasint,omitempty" json:"images,omitempty"`
+	// Labels has what a Compose file calls its volumes and mounts, by their service in the model.
+	Labels map[string]string `cbor:"6,keyasint,omitempty" json:"labels,omitempty"`
 }
 
 // PortAssign says how a port gets its number.

@@ -38,6 +38,8 @@ type SetProject struct {
 	Project []byte `cbor:"3,keyasint"` // as in Source
 	// Images replace those of the intent's Source.
 	Images map[string]ImageVersion `cbor:"4,keyasint,omitempty"`
+	// Labels replace those of the intent's Source.
+	Labels map[string]string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
 func (SetProject) command() {}
@@ -54,6 +56,7 @@ func (t *tx) setProject(c SetProject) Result {
 	}
 	in.Source.Project = c.Project
 	in.Source.Images = c.Images
+	in.Source.Labels = c.Labels
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)
 	return Result{}
 }
@@ -65,6 +68,7 @@ func withProject(s *State, in Intent, p Pending) Intent {
 	}
 	in.Source.Format = p.Begin.Format
 	in.Source.Project = p.Begin.Project
+	in.Source.Labels = p.Begin.Labels
 	in.KeepsRunning = p.Begin.KeepsRunning
 	for _, part := range p.Parts {
 		for key, image := range part.Images {

@@ -130,7 +130,7 @@ func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 		a.startFailed(ctx, r, err)
 		return
 	}
-	a.cfg.emit("repaired", r.InstanceSpec, "its process was started again")
+	a.cfg.emit("repaired", r.InstanceSpec, "it was started again")
 }
 
 func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {

@@ -138,6 +138,11 @@ type Instance struct {
 	// Version tells people what it runs: the name of an image, a database server with its major version, or the beginning
 	// of a package's id. It is absent for a program of the node, and in a WatchEvent.
 	Version string `json:"version,omitempty"`
+	// Label names a volume or a mount of a Compose project as its file does: "volume db_data", "mount ./images". Show it in place
+	// of Service, and send Service in requests.
+	Label string `json:"label,omitempty"`
+	// ContainerPorts has the number inside the container for each of Ports, in a Compose project.
+	ContainerPorts map[string]int `json:"container_ports,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.
@@ -184,6 +189,10 @@ type Status struct {
 	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
 	// FailureCost is by the copies that exist. It is absent if no live node has a service, and in a WatchEvent.
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
+	// Compose says that the system is a Compose project.
+	Compose bool `json:"compose,omitempty"`
+	// Labels has the Instance.Label of each volume and mount, by service. It includes those of earlier deployments.
+	Labels map[string]string `json:"labels,omitempty"`
 }
 
 // Deployed says where the running model of a system came from.
@@ -219,6 +228,10 @@ type Reservation struct {
 	Ways []PortWay `json:"ways,omitempty"`
 	// Reach is set by GET /v1/ports for a network port that an instance has.
 	Reach *Reach `json:"reach,omitempty"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
+	// ContainerPort is the number inside the container, for a port of a Compose project.
+	ContainerPort int `json:"container_port,omitempty"`
 }
 
 // PortWay is how connections to a number of a node get to the service.
@@ -255,6 +268,8 @@ type HistoryEntry struct {
 	// Both come only with changes=1. The oldest generation that is kept may have no Diff.
 	Diff    *GenerationDiff `json:"diff,omitempty"`
 	Failure *DeployFailure  `json:"failure,omitempty"`
+	// ShownWhy is Why in the words of a Compose file. It is absent if that makes no difference.
+	ShownWhy string `json:"shown_why,omitempty"`
 }
 
 // TokenRequest is the body of POST /v1/tokens.
@@ -359,6 +374,8 @@ type PlanRequest struct {
 	Project *Project `json:"project,omitempty"`
 	// Images describes those of Packages that are container images, under the same keys.
 	Images map[string]ImageVersion `json:"images,omitempty"`
+	// Labels has the Instance.Label of the volumes and mounts of a Compose project, by service.
+	Labels map[string]string `json:"labels,omitempty"`
 	// Only names the services that the deploy is about; empty means all. Other jobs do not run, and other services keep
 	// their scale, and stay stopped.
 	Only []string `json:"only,omitempty"`
@@ -390,6 +407,8 @@ type Placement struct {
 	Service string       `json:"service"`
 	On      []NodeReason `json:"on"`
 	Not     []NodeReason `json:"not"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 }
 
 // NodeReason is a node with a reason.
@@ -415,6 +434,8 @@ type Change struct {
 	PolicyOnly bool `json:"policy_only,omitempty"`
 	// Image says how its container image changes, as in "1.39.16 → 1.39.17".
 	Image string `json:"image,omitempty"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 }
 
 // Plan is the answer of POST /v1/plan. Digest names the resulting manifest. A deploy sends it back, and is refused as
@@ -456,6 +477,8 @@ type Plan struct {
 	Outlook []Change `json:"outlook,omitempty"`
 	// FailureCost is by the policies after the change. In POST /v1/whatif it is for the nodes that fail, by the copies that exist.
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
+	// SameFailureCost says that the change leaves the system's protection as it is.
+	SameFailureCost bool `json:"same_failure_cost,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.
@@ -530,6 +553,8 @@ type Event struct {
 	// them.
 	By   string `json:"by,omitempty"`
 	From string `json:"from,omitempty"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 } // Kinds of the events of problems.
 const (
 	EventProblem  = "problem"

@@ -140,6 +140,8 @@ type BackupStatus struct {
 	LastProven     *time.Time    `json:"last_proven"`   // when a drill last restored it from a remote
 	RestoreSeconds *float64      `json:"restore_seconds"`
 	Remotes        []OffsiteCopy `json:"remotes"` // empty with offsite = false
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 }
 
 // OffsiteCopy is the newest copy of a state on a remote.

@@ -41,6 +41,8 @@ type ServiceDisk struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
 	Bytes   int64  `json:"bytes"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 }
 
 // Disks measures the disk of a node, or for "" those of all.

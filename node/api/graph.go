@@ -26,6 +26,10 @@ type GraphService struct {
 	Obsolete    bool             `json:"obsolete,omitempty"` // it has left the model, and still has instances
 	Attributes  []GraphAttribute `json:"attributes"`
 	Instances   []GraphInstance  `json:"instances"` // of a model: only those whose nodes a pin decides
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
+	// ShownType is the Type in the words of a Compose file: container|job|mount. If it is absent, show Type.
+	ShownType string `json:"shown_type,omitempty"`
 }
 
 // GraphAttribute is a fact about a service, worded for people.

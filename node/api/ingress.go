@@ -56,6 +56,8 @@ type IngressBackend struct {
 	Port      string   `json:"port"`
 	Share     float64  `json:"share"`     // of the path's requests, up to 1
 	Upstreams []string `json:"upstreams"` // names of the nodes where it is active or asleep
+	// ContainerPort is as in Reservation.
+	ContainerPort int `json:"container_port,omitempty"`
 }
 
 // IngressNode is a node that should serve an ingress.

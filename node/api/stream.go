@@ -41,6 +41,8 @@ type LogQuery struct {
 	Until      time.Time
 	// Grep is a regular expression: see CompileGrep. Tail counts the lines that match.
 	Grep string
+	// Brief shortens the keeper's lines about starts and ends, and leaves out those of jobs that succeed.
+	Brief bool
 }
 
 // MaxGrep bounds LogQuery.Grep, in bytes.
@@ -112,6 +114,9 @@ func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, er
 	}
 	if query.Follow {
 		q.Set("follow", "1")
+	}
+	if query.Brief {
+		q.Set("brief", "1")
 	}
 	if !query.Since.IsZero() {
 		q.Set("since", query.Since.UTC().Format(time.RFC3339Nano))

@@ -49,6 +49,8 @@ type InstanceUsage struct {
 	Traffic *TrafficRate `json:"traffic,omitempty"`
 	// Index is as in Instance.
 	Index *int `json:"index,omitempty"`
+	// Label is as in Instance.
+	Label string `json:"label,omitempty"`
 }
 
 // TrafficRate is Traffic per second.

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // The plans of drain, snapshot and restore put into words what decideDrain, snapshotSource and decideRestore tell the actions.
@@ -84,7 +85,9 @@ func (n *Server) previewOf(ctx context.Context, system, service string, preview 
 		if err != nil {
 			return api.ActionPlan{}, err
 		}
-		return preview(s)
+		p, err := preview(s)
+		labelActionPlan(&p, view.Labels(s, systemOf(system)))
+		return p, err
 	})
 }
 

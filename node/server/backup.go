@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -147,7 +148,9 @@ func (n *Server) getBackupStatus(r *http.Request) (any, error) {
 	out := []api.BackupStatus{}
 	for _, inst := range backup.ManagedStates(s) {
 		if (system == "" || inst.System == system) && access.MaySee(r.Context(), s, inst.System) {
-			out = append(out, backup.Status(s, inst, time.Now()))
+			status := backup.Status(s, inst, time.Now())
+			status.Label = view.Labels(s, inst.System).Services[inst.Service]
+			out = append(out, status)
 		}
 	}
 	return out, nil

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -41,6 +42,30 @@ func (n *deploys) plannedCost(ctx context.Context, s *state.State, u *change, vo
 		return cost, nil
 	}
 	return cost, append(stakes.Disagreements(in.Source), n.warnOfDistance(ctx, s, u.plan, stakes)...)
+}
+
+// keepsProtection reports whether a dead node would cost as much after a change as before it. after is the plannedCost.
+func keepsProtection(s *state.State, u change, after *api.FailureCost, voters plan.Voters) bool {
+	switch u.draft.Kind {
+	case state.KindRestart, state.KindStop, state.KindStart, state.KindRun:
+		return true
+	}
+	system := u.plan.System
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	m, diags := plan.StoredModel(ParseModel, s, in)
+	if after == nil || diags.HasErrors() {
+		return false
+	}
+	unchanged := plan.Plan{System: system}
+	stakes := unchanged.Stakes(s, in, m, voters, time.Now())
+	return stakes != nil && sameProtection(view.FailureCost(s, in, stakes.CostOfAny()), after)
+}
+
+// sameProtection ignores on which nodes the services are, and how old their copies are at the moment.
+func sameProtection(a, b *api.FailureCost) bool {
+	sameDowntime := a.Downtime == b.Downtime && a.DownSeconds == b.DownSeconds && a.QuorumLost == b.QuorumLost && slices.Equal(a.Down, b.Down)
+	sameLoss := a.Loss == b.Loss && a.Copy == b.Copy && a.CopyEverySeconds == b.CopyEverySeconds && slices.Equal(a.Lost, b.Lost)
+	return sameDowntime && sameLoss
 }
 
 // presentCost returns what the death of these nodes would cost a system now. Without nodes, it is that of any one.

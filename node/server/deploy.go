@@ -420,6 +420,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")
 	}
+	labelPlan(&p, view.Labels(s, p.System, u.draft.Source))
 	return p
 }
 

@@ -35,6 +35,10 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 	for _, id := range nodes {
 		d := disks[id]
 		d.Node, d.Error, d.Services = s.NodeName(id), missing[id], append([]api.ServiceDisk{}, d.Services...)
+		labelDisks(s, d.Services)
+		for _, mirror := range d.Mirrors {
+			labelDisks(s, mirror.Services)
+		}
 		all = append(all, d)
 	}
 	slices.SortFunc(all, func(a, b api.NodeDisk) int { return cmp.Compare(a.Node, b.Node) })

@@ -88,6 +88,9 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 	hidden := func(e api.Event) bool { return !q.Matches(e) || !access.MaySee(r.Context(), n.known.State(), e.System) }
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
+	for i := max(0, len(all)-q.Tail); i < len(all); i++ {
+		all[i] = labelEvent(n.known.State(), all[i])
+	}
 	out := newLines(w)
 	sendEvents(out, all, q.Tail)
 	if !q.Follow {
@@ -108,7 +111,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 		case <-r.Context().Done():
 			return
 		case e := <-merged:
-			if !hidden(e) && out.send(e) != nil {
+			if !hidden(e) && out.send(labelEvent(n.known.State(), e)) != nil {
 				return
 			}
 		}

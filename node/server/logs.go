@@ -25,7 +25,7 @@ import (
 type logQuery struct {
 	system, service, node string
 	tail                  int
-	follow                bool
+	follow, brief         bool
 	since, until          time.Time
 	grep                  string
 	pattern               *regexp.Regexp // of grep; nil if that is empty
@@ -33,7 +33,7 @@ type logQuery struct {
 
 func parseLogQuery(r *http.Request) (logQuery, error) {
 	v := r.URL.Query()
-	q := logQuery{system: systemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != ""}
+	q := logQuery{system: systemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != "", brief: v.Get("brief") != ""}
 	var err error
 	if q.tail, err = intParam(r, "tail", 100); err != nil {
 		return q, err
@@ -88,6 +88,9 @@ func (q logQuery) values() url.Values {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
 	if q.follow {
 		v.Set("follow", "1")
+	}
+	if q.brief {
+		v.Set("brief", "1")
 	}
 	if !q.since.IsZero() {
 		v.Set("since", q.since.Format(time.RFC3339Nano))
@@ -218,12 +221,13 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 			}
 		}
 	}
+	style := logStyleOf(n.known.State(), q)
 	for line, err := range logs.Whole(counted, false) {
 		if err != nil {
 			n.log.Warn("reading a log", "service", q.service, "err", err)
 			break
 		}
-		if q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
+		if line, shown := style.apply(line); shown && q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
 			break
 		}
 	}
@@ -249,7 +253,14 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 	const lookBack = 10_000 // records that may be written while the end of the log is sought
 	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: after, Follow: true})
 	for line, err := range logs.Whole(log, true) {
-		if err != nil || line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
+		if err != nil {
+			return
+		}
+		shown := true
+		if line.Stream == 'k' { // a deployment may have changed the style since the last such line
+			line, shown = logStyleOf(n.known.State(), q).apply(line)
+		}
+		if shown && line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
 		}
 	}

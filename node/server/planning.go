@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // postPlan composes the requested change on the newest State.
@@ -64,7 +65,8 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
 	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
-	cost, disagreements := n.plannedCost(ctx, s, &u, plan.VotersIn(s, Voters(n.fsm)))
+	voters := plan.VotersIn(s, Voters(n.fsm))
+	cost, disagreements := n.plannedCost(ctx, s, &u, voters)
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(r.Context(), s, &u)...)
 	if len(req.NewSecrets) > 0 && takesSecrets(s, req) && s.Version >= state.ProjectFilesVersion {
@@ -73,6 +75,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	out := apiPlan(s, u)
 	out.FailureCost = cost
+	out.SameFailureCost = keepsProtection(s, u, cost, voters)
 	if out.SQL = sql; req.Kind == state.KindRollback {
 		out.SQL = n.rollbackSQL(ctx, s, u)
 	}
@@ -81,6 +84,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)
 	}
+	labelPlan(&out, view.Labels(s, out.System, u.draft.Source)) // for the explanations
 	return out, err
 }
 

@@ -63,6 +63,7 @@ func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source,
 		given[key] = state.ImageVersion(v)
 	}
 	source.Format = plan.FormatOf(source)
+	source.Labels = boundedLabels(req.Labels)
 	if len(given) > 0 { // a client of an earlier release sends none, and then the model gives the names
 		source.Images = plan.CompleteImages(s, system, req.Packages, given)
 	}
@@ -84,7 +85,7 @@ func (n *deploys) updateProject(ctx context.Context, s *state.State, req origin,
 	if err != nil {
 		return err
 	}
-	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images}})
+	res, err := n.proposeAll(ctx, []state.Command{state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels}})
 	if err != nil {
 		return err
 	}

@@ -153,7 +153,7 @@ func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, 
 		ev.Outcome = string(state.Running) // this node has not seen it yet
 	}
 	if back, ok := plan.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
-		ev.WayBack = back.String()
+		ev.WayBack = view.Labels(s, system).In(back.String())
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
 		ev.Status.NotAnswering = describeUnanswered(s, system, n.notAnswering(ctx, s, system, s.Index))

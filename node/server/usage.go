@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 const (
@@ -71,6 +72,9 @@ func (n *Server) getUsage(r *http.Request) (any, error) {
 	readings, missing := rpc.OnEach(r.Context(), callUsage, n.present, presentNodes(s), struct{}{}, n.ownUsage).Split()
 	out := usage.Join(s, readings, missing, shownSystems(r, s))
 	out.At = time.Now().UTC()
+	for i, in := range out.Instances {
+		out.Instances[i].Label = view.Labels(s, in.System).Services[in.Service]
+	}
 	return out, nil
 }
 

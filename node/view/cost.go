@@ -46,10 +46,11 @@ func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string
 	}
 	downtime := addDowntime(out, cost.Down)
 	loss := addLoss(out, cost.Lost)
-	out.Message = premise + ": " + downtime + "; " + loss + "."
+	labels := Labels(s, in.System, in.Source)
+	out.Message = labels.In(premise + ": " + downtime + "; " + loss + ".")
 	if r := cost.Remedy; r.Kind != "" {
 		message, paste := describeRemedy(r, plan.IsComposeProject(in.Source))
-		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: message, Paste: withSystem(s, in.System, paste)}
+		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: labels.In(message), Paste: withSystem(s, in.System, paste)}
 	}
 	return out
 }

@@ -20,13 +20,14 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 	if out.Ingress = IngressChanges(g.Ingress); len(out.Ingress) > 0 {
 		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
 	}
+	labels := Labels(s, g.System)
 	for _, c := range changes[:len(changes)-out.Omitted] {
 		reasons := make([]string, len(c.Reasons))
 		for i, why := range c.Reasons {
-			reasons[i] = wording.Plain(why)
+			reasons[i] = labels.In(wording.Plain(why))
 		}
 		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
-			Reasons: reasons, Image: c.Image})
+			Reasons: reasons, Image: c.Image, Label: labels.Services[c.Service]})
 	}
 	return out
 }

@@ -23,7 +23,7 @@ func TestGenerationDiff(t *testing.T) {
 	c.Down("n1") // which is no reason for what happened before
 	g, _ := c.S.Generation("default", 2)
 	diff := GenerationDiff(c.S, g, 10)
-	const want = "[{move mover n3 n1 []  false <nil> false} {start new n1  []  false <nil> false} {stop old n1  []  false <nil> false} {restart web n2  [its command changed env WORD changed]  false <nil> false}]"
+	const want = "[{move mover n3 n1 []  false <nil> false  } {start new n1  []  false <nil> false  } {stop old n1  []  false <nil> false  } {restart web n2  [its command changed env WORD changed]  false <nil> false  }]"
 	if got := fmt.Sprint(diff.Changes); got != want || diff.Summary != "1 added, 1 replaced, 1 moved, 1 removed" {
 		t.Errorf("%s: %s", diff.Summary, got)
 	}

@@ -46,7 +46,8 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 			total += b.Weight
 		}
 		for _, b := range p.Backends {
-			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answering(s, system, b.Service)})
+			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answering(s, system, b.Service),
+				ContainerPort: Labels(s, system).ContainerPort(b.Port)})
 		}
 		paths = append(paths, out)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/hint"
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/internal/text/wording"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -53,11 +54,15 @@ func AddOutage(status *api.Status, o health.Outage) {
 	case n > 1:
 		status.Summary = strings.Join(o.Services[:n-1], ", ") + " and " + o.Services[n-1] + " are down"
 	}
+	status.Summary = label.Set{Compose: status.Compose, Services: status.Labels}.In(status.Summary)
 }
 
-// Hinted puts a text about a system into plain words, and adds --system to its commands.
+// Hinted puts a text about a system into plain words and those of its Compose file, and adds --system to its commands.
 func Hinted(s *state.State, system, text string) string {
-	return withSystem(s, system, wording.Plain(text))
+	if text == "" {
+		return ""
+	}
+	return withSystem(s, system, Labels(s, system).In(wording.Plain(text)))
 }
 
 // withSystem adds --system to the commands in a text. The default system is named only if there are others, because

@@ -20,12 +20,19 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 		out.Systems = out.Others
 	}
 	still := s.Still()
+	labels := Labels(s, system)
+	out.Compose = labels.Compose
+	out.Labels = labels.Services
 	for i, r := range instances {
 		out.Instances[i] = Instance(still, r, seen)
+		out.Instances[i].Label = labels.Services[r.Service]
+		out.Instances[i].ContainerPorts = containerPorts(labels, r.Spec.Ports)
 	}
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Generation, b.Generation))
 	})
 	out.Replicas = replicas(s, system, seen)
-	return out.Assessed()
+	out = out.Assessed()
+	out.Summary = labels.In(out.Summary)
+	return out
 }

@@ -177,6 +177,9 @@ func Reservation(s *state.State, r state.Reservation) api.Reservation {
 	if r.Node != "" {
 		a.Node = s.NodeName(r.Node)
 	}
+	labels := Labels(s, r.System)
+	a.Label = labels.Services[r.Service]
+	a.ContainerPort = labels.ContainerPort(r.Name)
 	return a
 }
 
@@ -197,6 +200,9 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
 	e.Why = withSystem(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
+	if shown := Labels(s, g.System).In(e.Why); shown != e.Why {
+		e.ShownWhy = shown
+	}
 	return e
 }
 

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
@@ -165,7 +166,7 @@ func (p *page) section(group string) {
 
 func (p *page) entry(s api.GraphService) {
 	p.printf(`<article id="%[1]s" data-shape="%[2]s"><div class="about"><h3><a href="#%[1]s">%[3]s</a> <small>%[4]s</small></h3>`,
-		diagram.ServiceID(s.Name), diagram.ShapeOf(s), s.Name, s.Type)
+		diagram.ServiceID(s.Name), diagram.ShapeOf(s), diagram.Title(s), cmp.Or(s.ShownType, s.Type))
 	if s.Obsolete {
 		s.Description = "It is no longer in the model."
 	}

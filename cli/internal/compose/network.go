@@ -11,6 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -104,7 +105,7 @@ type port struct {
 	hasAddress bool     // they have addresses that the first translation refused
 }
 
-func portName(target int) string { return fmt.Sprintf("p%d", target) }
+func portName(target int) string { return label.Port(target) }
 
 // ports declares the ports that are published or have an ingress. All others work by name, and are closed.
 func (t *translator) ports(s *service) {

@@ -139,6 +139,7 @@ func (t *translator) takesEffect(at place, format string, args ...any) bool {
 // parse checks the model as a node will.
 func (t *translator) parse() {
 	t.Source = state.Source{Files: map[string][]byte{ModelFile: syntax.Format([]byte(t.text.String()))}}
+	t.Source.Labels = t.labels()
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
 		d.Subject = t.origin(d.Subject.Line)

@@ -87,8 +87,14 @@ func ShapeOf(s api.GraphService) Shape {
 	return ShapeProgram
 }
 
+// Title returns what a picture calls a service. The noun of a label is left out, because the type is shown below the title.
+func Title(s api.GraphService) string {
+	_, name, _ := strings.Cut(s.Label, " ")
+	return cmp.Or(name, s.Name)
+}
+
 func serviceBox(s api.GraphService) Box {
-	b := Box{ID: ServiceID(s.Name), Title: s.Name, Note: s.Type, Text: s.Description, Shape: ShapeOf(s), Outside: s.Obsolete}
+	b := Box{ID: ServiceID(s.Name), Title: Title(s), Note: cmp.Or(s.ShownType, s.Type), Text: s.Description, Shape: ShapeOf(s), Outside: s.Obsolete}
 	if s.Group != "" {
 		b.Frames = strings.Split(s.Group, "/")
 	}

@@ -1,6 +1,7 @@
 package diagram
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -86,7 +87,7 @@ func NodeTitle(n api.GraphNode) string {
 func instanceID(service, node string) string { return ServiceID(service) + "@" + ServiceID(node) }
 
 func instanceBox(s api.GraphService, r api.GraphInstance) Box {
-	b := Box{ID: instanceID(s.Name, r.Node), Title: s.Name, Note: s.Type, Shape: ShapeOf(s), Outside: r.Obsolete, Broken: hasFailed(r)}
+	b := Box{ID: instanceID(s.Name, r.Node), Title: Title(s), Note: cmp.Or(s.ShownType, s.Type), Shape: ShapeOf(s), Outside: r.Obsolete, Broken: hasFailed(r)}
 	if n := CountOn(s, r.Node); n > 1 {
 		b.Note += fmt.Sprintf(" × %d", n)
 	}

@@ -1,0 +1,74 @@
+package label
+
+import (
+	"strconv"
+	"strings"
+)
+
+// separators end a word. A path, a quoted name and NAME@3 are single words, so they never equal a name of the model.
+const separators = " \n,;:()"
+
+// In returns a message with labels in place of the model's names. It looks up whole words, and leaves suggested commands alone.
+func (s Set) In(message string) string {
+	if !s.Compose {
+		return message
+	}
+	message, output, hasOutput := strings.Cut(message, quotedOutput)
+	var out, previous string
+	inCommand := false
+	for message != "" {
+		word, separator, rest := nextWord(message)
+		inCommand = inCommand || word == "isonomia"
+		if inCommand || strings.HasPrefix(previous, "--") {
+			out += word
+		} else {
+			out = s.appendWord(out, previous, word)
+		}
+		out += separator
+		inCommand = inCommand && !endsClause(separator)
+		previous = word
+		message = rest
+	}
+	if hasOutput {
+		return out + quotedOutput + output
+	}
+	return out
+}
+
+// quotedOutput precedes the lines of a program, which end a message.
+const quotedOutput = "last output: "
+
+// nextWord splits off the first word of a text, and the punctuation after that word.
+func nextWord(text string) (word, separator, rest string) {
+	end := strings.IndexAny(text, separators)
+	if end < 0 {
+		end = len(text)
+	}
+	word = strings.TrimRight(text[:end], ".?")
+	rest = strings.TrimLeft(text[end:], separators)
+	return word, text[len(word) : len(text)-len(rest)], rest
+}
+
+func endsClause(separator string) bool {
+	return strings.ContainsAny(separator, "\n;)") || strings.HasPrefix(separator, ". ") || strings.HasPrefix(separator, ", ")
+}
+
+// appendWord adds a word or its label to a message whose last word is previous.
+func (s Set) appendWord(message, previous, word string) string {
+	if label := s.Services[word]; label != "" {
+		if previous == "volume" || previous == "package" || previous == "service" { // the label begins with the right noun
+			message = strings.TrimSuffix(message, previous+" ")
+		}
+		return message + label
+	}
+	if service, port, _ := strings.Cut(word, "."); s.ContainerPort(port) != 0 {
+		return message + service + ":" + strconv.Itoa(s.ContainerPort(port))
+	}
+	switch number := s.ContainerPort(word); {
+	case number != 0 && previous == "port":
+		return message + strconv.Itoa(number)
+	case number != 0 && strings.HasSuffix(message, "("):
+		return message + "for port " + strconv.Itoa(number)
+	}
+	return message + word
+}

@@ -1,0 +1,80 @@
+package server
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// The keeper writes a line into a service's log when a program starts and when it ends. Those lines are chosen and shortened when
+// they are read, because a keeper outlives upgrades, and a log has the lines of earlier releases.
+
+// lifecycleLine is "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
+type lifecycleLine struct {
+	module string
+	exit   string // how the program ended; "" for a start
+}
+
+func parseLifecycleLine(line logs.Line) (_ lifecycleLine, ok bool) {
+	verb, rest, _ := strings.Cut(line.Text, " ")
+	id, detail, _ := strings.Cut(rest, " ")
+	module, _, hasModule := strings.Cut(id, ":")
+	switch {
+	case line.Stream != 'k' || !hasModule:
+		return lifecycleLine{}, false
+	case verb == "ended":
+		return lifecycleLine{module: module, exit: detail}, true
+	}
+	return lifecycleLine{module: module}, verb == "started"
+}
+
+// logStyle says how the keeper's lines in the log of one service are shown.
+type logStyle struct {
+	brief       bool // as in api.LogQuery
+	isScheduled bool // the service is a job with a schedule, which the keeper runs like a server
+	isContainer bool
+}
+
+func logStyleOf(s *state.State, q logQuery) logStyle {
+	in, _ := s.Intent(q.system, s.Systems.At(q.system).Intent)
+	return logStyle{
+		brief:       q.brief,
+		isScheduled: slices.ContainsFunc(s.ServiceInstances(q.system, q.service), state.Instance.IsJob),
+		isContainer: plan.IsComposeProject(in.Source),
+	}
+}
+
+// apply returns a line as it is shown, and whether it is shown at all.
+func (style logStyle) apply(line logs.Line) (_ logs.Line, shown bool) {
+	event, ok := parseLifecycleLine(line)
+	if !ok {
+		return line, true
+	}
+	subject := "process"
+	if style.isContainer {
+		subject = "container"
+	}
+	switch {
+	case event.module == keeper.OneOffModule:
+		// The program is an idle placeholder beside the command of isonomia run. It is always killed once that command has ended.
+		subject = "the " + subject + " of isonomia run"
+		shown = event.exit != "" && !strings.HasPrefix(event.exit, "killed by signal 9 ")
+	case event.module == types.Job || style.isScheduled:
+		subject = "job"
+		shown = !style.brief || event.exit != "" && !strings.HasPrefix(event.exit, "exited with status 0 ")
+	default:
+		shown = true
+	}
+	switch {
+	case style.brief && event.exit == "":
+		line.Text = subject + " started"
+	case style.brief:
+		line.Text = subject + " " + event.exit
+	}
+	return line, shown
+}

@@ -1,0 +1,42 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+)
+
+func TestLogStyle(t *testing.T) {
+	const hidden = "(hidden)"
+	full := logStyle{}
+	brief := logStyle{brief: true}
+	container := logStyle{brief: true, isContainer: true}
+	scheduled := logStyle{brief: true, isScheduled: true}
+	for _, c := range []struct {
+		style         logStyle
+		stream        byte
+		stored, shown string
+	}{
+		{container, 'k', "started process:n/a#1 as pid 7", "container started"},
+		{brief, 'k', "ended process:n/a#1: killed by signal 9 (killed) after 2.0 s", "process killed by signal 9 (killed) after 2.0 s"},
+		{full, 'k', "started process:n/a#1 as pid 7", "started process:n/a#1 as pid 7"},
+		{full, 'k', "started run:n/a-X#1 as pid 7", hidden},
+		{full, 'k', "ended run:n/a-X#1: killed by signal 9 (killed) after 0.0 s", hidden},
+		{container, 'k', "ended run:n/a-X#1: ended for lack of a lease after 9.0 s", "the container of isonomia run ended for lack of a lease after 9.0 s"},
+		{container, 'k', "started job:n/a#1 as pid 7", hidden},
+		{container, 'k', "ended job:n/a#1: exited with status 0 after 0.0 s", hidden},
+		{container, 'k', "ended job:n/a#1: exited with status 3 after 0.0 s", "job exited with status 3 after 0.0 s"},
+		{full, 'k', "ended job:n/a#1: exited with status 0 after 0.0 s", "ended job:n/a#1: exited with status 0 after 0.0 s"},
+		{scheduled, 'k', "started process:n/a#1 as pid 7", hidden},
+		{brief, 'k', "lost 3 lines: they could not be written", "lost 3 lines: they could not be written"},
+		{brief, 'o', "started job:n/a#1 as pid 7", "started job:n/a#1 as pid 7"},
+	} {
+		line, shown := c.style.apply(logs.Line{Stream: c.stream, Text: c.stored})
+		if !shown {
+			line.Text = hidden
+		}
+		if line.Text != c.shown {
+			t.Errorf("%+v shows %q as %q, not as %q", c.style, c.stored, line.Text, c.shown)
+		}
+	}
+}
