@@ -164,23 +164,28 @@ func describeContainer(in api.Instance, now time.Time) (containerState, string) 
 	return containerCreated, because("Created")
 }
 
-// describePorts writes ports as Docker does: NODE:8080->80 if other machines can reach one, and else only its number.
+// describePorts writes ports as Docker does: ADDRESS:8080->80/tcp if other machines can reach one, and else 80/tcp.
 func describePorts(in api.Instance) string {
 	var ports []string
 	for _, name := range state.SortedKeys(in.Ports) {
-		inside := cmp.Or(containerPort(in, name), in.Ports[name])
-		if _, closed := in.ClosedPorts[name]; closed {
-			ports = append(ports, strconv.Itoa(inside))
-		} else {
-			ports = append(ports, fmt.Sprintf("%s->%d", net.JoinHostPort(in.Address, strconv.Itoa(in.Ports[name])), inside))
+		inside := cmp.Or(in.ContainerPorts[name], in.Ports[name])
+		endpoints := in.PublishedAs[name]
+		if len(endpoints) == 0 {
+			endpoints = []string{"tcp"}
+		}
+		for _, endpoint := range endpoints {
+			address, protocol, hasAddress := strings.Cut(endpoint, "/")
+			if !hasAddress {
+				address, protocol = in.Address, endpoint
+			}
+			port := fmt.Sprintf("%d/%s", inside, protocol)
+			if _, closed := in.ClosedPorts[name]; !closed {
+				port = net.JoinHostPort(address, strconv.Itoa(in.Ports[name])) + "->" + port
+			}
+			ports = append(ports, port)
 		}
 	}
 	return strings.Join(ports, ", ")
-}
-
-func containerPort(_ api.Instance, name string) int {
-	n, _ := strconv.Atoi(strings.TrimPrefix(name, "p"))
-	return n
 }
 
 func (c *console) printContainers(rows []containerRow, o psOptions) error {

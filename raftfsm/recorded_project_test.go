@@ -11,7 +11,7 @@ import (
 func (s *sim) recordProject() {
 	const system = "project"
 	source := state.Source{Files: map[string][]byte{"compose.hcl": []byte("\n")}, Format: state.SourceFormat{Language: state.LanguageCompose, SecondCopy: true},
-		Project: []byte("sealed"), Images: map[string]state.ImageVersion{"web": {Name: "web:1", Digest: "sha256:1", Created: s.now}}}
+		Project: []byte("sealed"), Labels: map[string]string{"volume-a": "volume a"}, Images: map[string]state.ImageVersion{"web": {Name: "web:1", Digest: "sha256:1", Created: s.now}}}
 	commands := func(d plan.Draft) []state.Command {
 		d.At, d.Source = s.now, source
 		return plan.Diff(s.state, system, plan.Manifest{}).Commands(d)

@@ -143,6 +143,8 @@ type Instance struct {
 	Label string `json:"label,omitempty"`
 	// ContainerPorts has the number inside the container for each of Ports, in a Compose project.
 	ContainerPorts map[string]int `json:"container_ports,omitempty"`
+	// PublishedAs has, for those of Ports that name their protocols, each PROTOCOL or ADDRESS/PROTOCOL.
+	PublishedAs map[string][]string `json:"published_as,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -112,4 +113,16 @@ func publishedPorts(s *state.State, r state.InstanceSpec) (places []string) {
 		}
 	}
 	return places
+}
+
+func publishedAs(r state.InstanceSpec) (endpoints map[string][]string) {
+	for name := range r.Spec.Ports {
+		if publication := r.Publication(name); publication != "" {
+			if endpoints == nil {
+				endpoints = map[string][]string{}
+			}
+			endpoints[name] = strings.Fields(string(publication))
+		}
+	}
+	return endpoints
 }

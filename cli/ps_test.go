@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func TestPS(t *testing.T) {
+	t.Parallel()
+	dns, stopped, volume := instance("dns", "n1", api.PhaseActive), instance("worker", "n2", api.PhaseStopped), instance("volume-data", "n1", api.PhaseActive)
+	dns.Address, dns.Version = "192.0.2.1", "unbound:1.22 0123456789ab"
+	dns.Ports = map[string]int{"p53": 5353, "p80": 30000}
+	dns.ContainerPorts = map[string]int{"p53": 53, "p80": 80}
+	dns.PublishedAs = map[string][]string{"p53": {"tcp", "2001:db8::1/udp"}}
+	dns.ClosedPorts = map[string]int{"p80": 80}
+	stopped.StoppedBy = "ann"
+	volume.Container = "volume"
+	n := newFakeNode(t)
+	n.answer("GET /v1/status", api.Status{System: "shop", Instances: []api.Instance{dns, volume, stopped}})
+	ps := func(flags string) string { return invoke(t, n, strings.Fields("-p shop ps "+flags)).out }
+
+	wantContains(t, ps(""), "shop-dns-1", "unbound:1.22 ", "192.0.2.1:5353->53/tcp, [2001:db8::1]:5353->53/udp, 80/tcp")
+	wantContains(t, ps("--format json"), `{"Name":"shop-dns-1","Image":"unbound:1.22"`, `"State":"running"`)
+	for flags, want := range map[string]string{"--services": "dns\n", "-aq": "shop-dns-1\nshop-worker-1\n", "--services --filter status=exited": "worker\n", "-q worker": ""} {
+		if got := ps(flags); got != want {
+			t.Errorf("ps %s: %q, want %q", flags, got, want)
+		}
+	}
+	invoke(t, n, strings.Fields("-p shop ps --format {{.Name}}")).want(t, exitUsage)
+}
