@@ -72,9 +72,9 @@ func (c *console) checkImages(ctx context.Context, client *api.Client, rows []ap
 	}})
 }
 
-// checkImagesOnNode is the check of the dashboard. A person of the cluster must not get the use of the machine's docker login.
+// checkImagesOnNode is the check of the dashboard.
 func checkImagesOnNode(ctx context.Context, rows []api.ServiceImage, secret func(name string) []byte) {
-	pack.CheckUpdates(ctx, rows, pack.PullOptions{Secret: secret, OnlySecret: true})
+	pack.CheckUpdates(ctx, rows, pack.PullOptions{Secret: secret, ForOthers: true})
 }
 
 // dockerImageRow is an entry of images --format json.

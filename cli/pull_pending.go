@@ -82,7 +82,8 @@ func (op *operation) usePulledImages(ctx context.Context, m *client.Model) (err 
 	for _, svc := range m.Config.Services {
 		pulled, has := op.pulled.byService[svc.Name]
 		isSameName := func(pkg config.Package) bool { return m.Config.Redact(pkg.Location) == pulled.Name }
-		if has && m.KeepImages[svc.Name] > 0 && slices.ContainsFunc(svc.Packages, isSameName) {
+		isNewName := op.options.isUp && op.options.pull == pullByPolicy && op.pulled.running[svc.Name].Name != pulled.Name
+		if has && (m.KeepImages[svc.Name] > 0 || isNewName) && slices.ContainsFunc(svc.Packages, isSameName) {
 			m.PulledImages[svc.Name] = pulled.Digest
 		}
 	}

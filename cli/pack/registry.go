@@ -48,8 +48,9 @@ type PullOptions struct {
 	Hurry    bool     // the caller can do without the registry, and does not wait long for it
 	Tags     string   // where the digests of tags are kept; "": nowhere
 	Have     string   // the digest of an image that the caller has: see ErrUnchanged
-	// OnlySecret leaves out the credentials that docker login has stored on this machine.
-	OnlySecret bool
+	// ForOthers says that a node asks for a person of the cluster. It then uses neither the credentials that docker login has
+	// stored on the machine, nor the machine's access to link-local addresses.
+	ForOthers bool
 }
 
 // How long a registry may take for an image's manifest and configuration.
@@ -147,7 +148,7 @@ func (r puller) within() time.Duration {
 func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 	registry := r.ref.Context().RegistryStr()
 	keychain := authn.Keychain(authn.DefaultKeychain)
-	if r.OnlySecret {
+	if r.ForOthers {
 		keychain = authn.NewMultiKeychain()
 	}
 	auth, err := authn.Resolve(ctx, keychain, r.ref.Context())
@@ -179,7 +180,7 @@ func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 }
 
 func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, error) {
-	repo, via := r.ref.Context(), http.RoundTripper(obedient{client.Transport, manifestWithin / 2})
+	repo, via := r.ref.Context(), http.RoundTripper(obedient{r.transport(), manifestWithin / 2})
 	if auth != authn.Anonymous && !r.insecure {
 		via = loginGuard{via}
 	}

@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"syscall"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"golang.org/x/sync/errgroup"
@@ -74,4 +78,21 @@ func checkUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (u
 	}
 	update.NewerTags = image.NewerTags(name.Tag, tags)
 	return update
+}
+
+func (r puller) transport() http.RoundTripper {
+	if !r.ForOthers {
+		return client.Transport
+	}
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: answerWithin, TLSHandshakeTimeout: answerWithin, DisableKeepAlives: true,
+		DialContext: (&net.Dialer{Timeout: answerWithin, Control: refuseLinkLocal}).DialContext}
+}
+
+// refuseLinkLocal keeps the name of an image, or a registry's redirect, from leading a node to its cloud's metadata service.
+func refuseLinkLocal(_, address string, _ syscall.RawConn) error {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil || to.Addr().Unmap().IsLinkLocalUnicast() {
+		return errors.New("a node asks no registry at a link-local address")
+	}
+	return nil
 }

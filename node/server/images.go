@@ -57,6 +57,9 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	if req.Reference == "" {
 		return out, nil
 	}
+	if newest, ok := s.Intent(req.System, s.Systems.At(req.System).Intent); ok && !newest.Outcome.Final() {
+		intents = append([]state.Intent{newest}, intents...) // else a second deploy would undo the update that is under way
+	}
 	for system := range s.Systems.All() {
 		if system != req.System && access.MaySee(ctx, s, system) {
 			others := intentsOf(s, system)

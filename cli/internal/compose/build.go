@@ -17,6 +17,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -106,7 +107,14 @@ const ForEver = time.Duration(math.MaxInt64)
 
 // keepsImage returns for how long the pull_policy keeps a deployed image.
 func (t *translator) keepsImage(s *service) time.Duration {
-	if t.project.KeepsImages && slices.Contains([]string{"", types.PullPolicyMissing, types.PullPolicyIfNotPresent}, s.PullPolicy) {
+	if t.project.KeepsImages && s.PullPolicy == "" {
+		// The cluster may still have an older image of that name, such as one that failed. A name that is new is looked up.
+		if strings.Contains(t.project.deployed.Model, hcltext.Quote(s.Image)) {
+			return ForEver
+		}
+		return 0
+	}
+	if t.project.KeepsImages && (s.PullPolicy == types.PullPolicyMissing || s.PullPolicy == types.PullPolicyIfNotPresent) {
 		return ForEver
 	}
 	_, tag, _ := strings.Cut(path.Base(s.Image), ":")
