@@ -148,6 +148,8 @@ type Problem struct {
 	Since    time.Time // zero if unknown
 	Message  string
 	Hint     string // a command, without --system: package hint adds that
+	// HintSystem is the system that the Hint of a cluster's problem is for. Only those who may see that system learn its name.
+	HintSystem string
 	// Cause is the problem of the same list from which this one follows; nil if none is known. A cause has no Cause itself.
 	Cause *Problem
 
@@ -185,6 +187,8 @@ type Observations struct {
 	ReplicaObstacles map[string][]string
 	// MisplacedReplicas has the results of plan.Trust.MisplacedReplicas, by the same key.
 	MisplacedReplicas map[string][]string
+	// Remedies has the results of Remedies, by system. It is empty without a leader, when no action is possible.
+	Remedies map[string][]Remedy
 }
 
 // Node is what was observed of a member.

@@ -52,7 +52,8 @@ func (e *examination) checkQuorum() {
 			cause = fmt.Sprintf("no quorum: this node reaches %d of %d voters, and needs %d", q.Up, q.Voters, q.Needed())
 		}
 		e.add(Problem{Code: NoQuorum, Since: e.seen.LeaderHeard, Hint: seeMembers,
-			Message: cause + "; services without a lease keep running, but nothing moves and nothing can be changed"})
+			Message: cause + "; services without a lease keep running, but nothing moves and nothing can be changed" +
+				"; start the missing voters or repair the network, and if they are lost for good, see isonomia recover --help"})
 	case q.Voters == 1 && e.members() > 1:
 		voter := e.s.NodeName(e.seen.Voters[0])
 		e.add(Problem{Code: SingleVoter, Node: voter, Hint: "isonomia whatif down " + voter,
@@ -75,7 +76,7 @@ func (e *examination) members() (count int) {
 func (e *examination) checkNode(n state.Node) {
 	seen := e.seen.Nodes[n.ID]
 	absent := func(code Code, how, hint string) {
-		e.add(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint})
+		e.add(e.withAdvice(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint}))
 	}
 	switch {
 	case n.Left || n.Removed:

@@ -187,7 +187,7 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 	case leaderless && seen.Running && !seen.Unhealthy: // whatever State says: nobody updates it
 		return gap{}, false
 	case r.Phase == state.Lost || n.Down:
-		return gap{why: name + " is down" + e.caveat(r), since: e.seen.Nodes[r.Node].GoneSince, hint: seeMembers}, true
+		return gap{why: name + " is down" + e.caveat(r), since: e.seen.Nodes[r.Node].GoneSince, hint: e.remedyHint(r)}, true
 	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
 		return gap{why: name + " does not answer" + e.caveat(r), hint: seeMembers}, true
 	case runs && !observed && leaderless:

@@ -103,6 +103,8 @@ type Instance struct {
 	ClosedPorts map[string]int `json:"closed_ports,omitempty"`
 	// AlsoOn has, for each of Ports that is published, the nodes that relay it because the service ran there.
 	AlsoOn map[string][]string `json:"also_on,omitempty"`
+	// Job says that it runs to completion, and that a person can run it.
+	Job bool `json:"job,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
 	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
@@ -195,6 +197,8 @@ type Status struct {
 	Compose bool `json:"compose,omitempty"`
 	// Labels has the Instance.Label of each volume and mount, by service. It includes those of earlier deployments.
 	Labels map[string]string `json:"labels,omitempty"`
+	// Remedies say what brings back the services that wait for a node that is down. A WatchEvent has none.
+	Remedies []OutageRemedy `json:"remedies,omitempty"`
 }
 
 // Deployed says where the running model of a system came from.

@@ -27,6 +27,26 @@ const (
 	SeverityInfo     = "info"
 )
 
+// OutageRemedy says what brings back services that wait for nodes that are down.
+type OutageRemedy struct {
+	Action   RemedyAction `json:"action"`
+	Services []string     `json:"services"` // for a take-over: send a restore with take_over for each
+	Nodes    []string     `json:"nodes"`    // names of the nodes that are down
+	Message  string       `json:"message"`
+	Hint     string       `json:"hint,omitempty"` // a command that can be pasted
+}
+
+// RemedyAction is the kind of an OutageRemedy.
+type RemedyAction string
+
+// Actions of an OutageRemedy.
+const (
+	RemedyTakeOver  RemedyAction = "take_over"  // a person lets the services continue from a copy
+	RemedyWait      RemedyAction = "wait"       // the cluster takes the services over by itself
+	RemedyRestore   RemedyAction = "restore"    // a copy exists, but a take-over uses it only if a person names it
+	RemedyStartNode RemedyAction = "start_node" // no other node has the data, or can run the services
+)
+
 // Overview is the answer of GET /v1/systems?consistent=1: all deployed systems that the caller may see.
 type Overview struct {
 	Cluster  string    `json:"cluster"`

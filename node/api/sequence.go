@@ -18,6 +18,7 @@ const (
 	StepDrain         StepRoute = "/v1/drain"
 	StepGC            StepRoute = "/v1/gc"
 	StepLeave         StepRoute = "/v1/leave"
+	StepPromote       StepRoute = "/v1/promote"
 	StepRemove        StepRoute = "/v1/remove"
 	StepRestore       StepRoute = "/v1/restore"
 	StepSnapshot      StepRoute = "/v1/snapshots"

@@ -72,7 +72,19 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	}
 	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), replicaObstacles(s)
 	seen.MisplacedReplicas = misplacedReplicas(s)
+	seen.Remedies = remediesOf(s, seen)
 	return seen, observed
+}
+
+func remediesOf(s *state.State, seen health.Observations) map[string][]health.Remedy {
+	if seen.Leader == "" { // State does not know which nodes are up, and nothing can be changed
+		return nil
+	}
+	bySystem := map[string][]health.Remedy{}
+	for system := range seen.Systems {
+		bySystem[system] = health.Remedies(ParseModel, s, system, seen.Now)
+	}
+	return bySystem
 }
 
 // overview returns the status and the problems of systems.
@@ -92,6 +104,7 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 		st.AsOf, st.Unanswered = out.AsOf, out.Unanswered
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
+		view.AddRemedies(&st, s, seen.Remedies[system])
 		view.AddVersions(&st, ParseModel, s)
 		if seen.Leader != "" { // else State does not know which nodes are up
 			st.FailureCost = n.costs.of(s, system, plan.VotersIn(s, seen.Voters))

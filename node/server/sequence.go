@@ -28,7 +28,7 @@ type precondition func(*state.State) (bool, *api.Error)
 // stepRoutes has the routes of steps. The function, if any, makes the next step's precondition from the route's answer.
 var stepRoutes = map[api.StepRoute]func(answer []byte) precondition{
 	api.StepDeploy: hasSettled, api.StepDrain: isEmpty,
-	api.StepGC: nil, api.StepLeave: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
+	api.StepGC: nil, api.StepLeave: nil, api.StepPromote: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
 }
 
 func hasSettled(answer []byte) precondition {

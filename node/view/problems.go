@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,11 +25,19 @@ func Problems(s *state.State, problems []health.Problem) []api.Problem {
 
 func problem(s *state.State, p health.Problem) api.Problem {
 	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
-		Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, p.System, p.Hint)}
+		Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, cmp.Or(p.System, p.HintSystem), p.Hint)}
 	if p.Cause != nil {
 		out.Cause = new(problem(s, *p.Cause))
 	}
 	return out
+}
+
+// AddRemedies adds to a status what brings back the services that wait for a node.
+func AddRemedies(status *api.Status, s *state.State, remedies []health.Remedy) {
+	for _, r := range remedies {
+		status.Remedies = append(status.Remedies, api.OutageRemedy{Action: api.RemedyAction(r.Action), Services: r.Services, Nodes: r.Nodes,
+			Message: Hinted(s, status.System, r.Message), Hint: Hinted(s, status.System, r.Hint)})
+	}
 }
 
 // AddOutage corrects the verdicts of a status. Its instances alone cannot tell a repair that waits from a deployment, and

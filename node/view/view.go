@@ -55,6 +55,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	i.Replicated = r.Managed && len(s.Replication.At(r.DataKey()).Nodes(state.Sync)) > 0
 	i.Strict = r.Replicates && s.PolicyOf(r.CustodyKey()).Strict
 	_, i.Carrier, _ = state.SplitCustodyKey(r.Carrier)
+	i.Job = r.Job || r.IsJob()
 	i.Stranded = reconcile.IsStranded(s, r)
 	if isPrimary(s, r) {
 		i.Role = api.RolePrimary

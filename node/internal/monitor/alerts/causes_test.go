@@ -50,3 +50,18 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadNodeNamesItsSystemOnlyToThoseWhoMaySeeIt(t *testing.T) {
+	t.Parallel()
+	s := &state.State{Cluster: state.Cluster{ID: "c"}}
+	present := lookAt(s, []health.Problem{{Code: health.NodeDown, Node: "n3", Hint: "isonomia restore --take-over", HintSystem: "shop"}})
+	fired := present.alerts[0]
+	fired.Fired = modeltest.Epoch
+	fired.Hint = "isonomia doctor" // no take-over was possible when the alert fired
+	for want, systems := range map[string][]string{"isonomia restore --system shop --take-over": nil, "isonomia restore --take-over": {"blog"}} {
+		notice := health.Notice{Receiver: state.Receiver{Systems: systems}, Alerts: []state.Alert{fired}}
+		if got := notification(s, notice, present).Alerts[0].Hint; got != want {
+			t.Errorf("a receiver for the systems %v gets %q, want %q", systems, got, want)
+		}
+	}
+}

@@ -29,18 +29,34 @@ type look struct {
 	alerts []state.Alert          // as health.AlertsOf returns them
 	byID   map[string]state.Alert // the same
 	causes map[string]string      // see health.CausesOf
+	// hintSystems has the HintSystem of each node's problem, by the node's name. State lacks it, because all may read a node's alert.
+	hintSystems map[string]string
 }
 
 func lookAt(s *state.State, problems []health.Problem) look {
-	l := look{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems)}
+	l := look{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems), hintSystems: map[string]string{}}
+	for _, p := range problems {
+		if p.HintSystem != "" {
+			l.hintSystems[p.Node] = p.HintSystem
+		}
+	}
 	for _, a := range l.alerts {
 		l.byID[a.ID] = a
 	}
 	return l
 }
 
+// view is viewAlert for a reader of some systems. It completes the command that brings back the services of a dead node.
+func (l look) view(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
+	shown := viewAlert(s, a)
+	if system := l.hintSystems[a.Node]; health.Code(a.Code) == health.NodeDown && system != "" && visible(system) {
+		shown.Hint = view.Hinted(s, system, a.Hint)
+	}
+	return shown
+}
+
 // causeOf returns the cause of an alert; nil if it has none.
-func (l look) causeOf(s *state.State, id string) *api.Problem {
+func (l look) causeOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
 	cause, ok := l.byID[l.causes[id]]
 	if !ok {
 		return nil
@@ -48,17 +64,23 @@ func (l look) causeOf(s *state.State, id string) *api.Problem {
 	if known := s.Alerts.At(cause.ID); known.Firing() {
 		cause.Started = known.Started
 	}
-	return new(viewAlert(s, cause).Problem)
+	return new(l.view(s, cause, visible).Problem)
 }
 
 func notification(s *state.State, notice health.Notice, present look) api.Notification {
 	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
+	visible := func(system string) bool {
+		return len(notice.Receiver.Systems) == 0 || slices.Contains(notice.Receiver.Systems, system)
+	}
 	for _, a := range notice.Alerts {
 		var cause *api.Problem
 		if a.Firing() {
-			n.Status, a.Message, cause = api.AlertFiring, cmp.Or(present.byID[a.ID].Message, a.Message), present.causeOf(s, a.ID)
+			n.Status = api.AlertFiring
+			a.Message = cmp.Or(present.byID[a.ID].Message, a.Message)
+			a.Hint = cmp.Or(present.byID[a.ID].Hint, a.Hint)
+			cause = present.causeOf(s, a.ID, visible)
 		}
-		shown := viewAlert(s, a)
+		shown := present.view(s, a, visible)
 		shown.Cause = cause
 		n.Alerts = append(n.Alerts, shown)
 	}
@@ -79,7 +101,7 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 	seen := a.cfg.Observe(ctx, &s, leastPatience)
 	al := health.Alerting{State: &s, Now: seen.Now}
 	out := api.Alerts{Receivers: []api.Receiver{}, Silences: []api.Silence{}, Timing: api.AlertTiming(health.AlertTiming(&s))}
-	out.Alerts = slices.DeleteFunc(listAlerts(al, health.Problems(&s, seen)), func(a api.Alert) bool { return !visible(a.System) })
+	out.Alerts = slices.DeleteFunc(listAlerts(al, health.Problems(&s, seen), visible), func(a api.Alert) bool { return !visible(a.System) })
 	for _, r := range s.Receivers.All() {
 		out.Receivers = append(out.Receivers, api.Receiver{Name: r.Name, Kind: string(r.Kind), Severity: r.Severity, Systems: r.Systems, Muted: r.Muted, By: r.By, At: r.At,
 			Failure: r.Failure.Reason, FailingSince: r.Failure.Since, Stopped: r.Kind == state.ReceiverHeartbeat && (seen.Leader == "" || len(al.StopsHeartbeat(r)) > 0)})
@@ -93,7 +115,7 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 }
 
 // listAlerts returns the present problems, and then the alerts whose end somebody has yet to hear of.
-func listAlerts(al health.Alerting, problems []health.Problem) []api.Alert {
+func listAlerts(al health.Alerting, problems []health.Problem, visible func(system string) bool) []api.Alert {
 	list, listed := []api.Alert{}, map[string]bool{}
 	present := lookAt(al.State, problems)
 	for _, p := range present.alerts {
@@ -102,20 +124,20 @@ func listAlerts(al health.Alerting, problems []health.Problem) []api.Alert {
 		} else if p.Started.IsZero() && a.Gone.IsZero() {
 			p.Started = a.Came
 		}
-		shown := listedAlert(al, p)
-		shown.Cause = present.causeOf(al.State, p.ID)
+		shown := listedAlert(al, p, present.view(al.State, p, visible))
+		shown.Cause = present.causeOf(al.State, p.ID, visible)
 		list, listed[p.ID] = append(list, shown), true
 	}
 	for id, a := range al.State.Alerts.All() {
 		if !listed[id] && (a.Firing() || len(a.Deliveries) > 0) {
-			list = append(list, listedAlert(al, a))
+			list = append(list, listedAlert(al, a, viewAlert(al.State, a)))
 		}
 	}
 	return list
 }
 
-func listedAlert(al health.Alerting, a state.Alert) api.Alert {
-	out := viewAlert(al.State, a)
+// listedAlert adds the state of an alert's delivery to its view.
+func listedAlert(al health.Alerting, a state.Alert, out api.Alert) api.Alert {
 	out.Silence = al.SilenceOf(a)
 	if a.Fired.IsZero() {
 		out.Status = api.AlertPending
