@@ -83,8 +83,9 @@ func withDownNodesFenced(s *state.State) *state.State {
 // waitingService is a service and the name of the node, which is down, that has its instance or its data.
 type waitingService struct{ service, node string }
 
-// waitingForNodes returns the services that are meant to run, and have an instance or their data on a node that is down.
+// waitingForNodes returns the services that are meant to run, and have their data or all their instances on nodes that are down.
 func waitingForNodes(s *state.State, system string) (waiting []waitingService) {
+	onLiveNode := map[string]bool{}
 	for r := range s.SystemRefs(system) {
 		if r.Obsolete || r.Job || r.Halted != "" {
 			continue
@@ -93,11 +94,13 @@ func waitingForNodes(s *state.State, system string) (waiting []waitingService) {
 		if reconcile.IsStranded(s, *r) {
 			node = dataNode(s, *r)
 		}
-		if node.Down && !node.Removed {
+		if !node.Down {
+			onLiveNode[r.Service] = true
+		} else if !node.Removed {
 			waiting = append(waiting, waitingService{r.Service, node.Name})
 		}
 	}
-	return waiting
+	return slices.DeleteFunc(waiting, func(w waitingService) bool { return onLiveNode[w.service] })
 }
 
 func dataNode(s *state.State, r state.Instance) state.Node {
