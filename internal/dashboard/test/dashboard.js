@@ -1,13 +1,13 @@
 // Each view and action, as a user meets them. The steps build on each other. TestDashboard_Long runs this.
 import assert from "node:assert/strict";
-import axe from "axe-core";
-import { cluster, launch, open } from "./browser.js";
+import { cluster, eventually, inspectScreen, launch, open, stepper } from "./browser.js";
 
 const { DASHBOARD, HTTPS, MARKUP, FAILING_MODEL, NEXT_MODEL, LARGE_MODEL } = process.env;
 const SYSTEM = "/systems/default";
 const complaints = [];
 const browser = await launch();
 let page = await open(browser, DASHBOARD, complaints);
+const step = stepper(browser, () => page, complaints);
 
 const visit = (path) =>
   page.evaluate(
@@ -24,35 +24,10 @@ const button = (name, within = page) => within.getByRole("button", { name, exact
 const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
 const status = async () => JSON.parse(await cluster("status", "--json"));
 
-/** The page is live, and may change in the middle of a check. Only a failure that stays counts. */
-async function eventually(check, tries = 10) {
-  try {
-    await check();
-  } catch (error) {
-    if (tries === 1) throw error;
-    await page.waitForTimeout(500);
-    await eventually(check, tries - 1);
-  }
-}
-
-/** Runs in the page. */
-async function findings() {
-  const { violations } = await window.axe.run({ resultTypes: ["violations"], preload: false });
-  const found = violations
-    .filter(({ impact }) => impact === "serious" || impact === "critical")
-    .flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`));
-  if (document.documentElement.scrollWidth > innerWidth) found.push(`wider than ${innerWidth} pixels`);
-  return found;
-}
-
 /** Checks what holds for every screen: dark on a phone, and light on a desktop. */
 async function inspect() {
-  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
   for (const [colorScheme, width] of Object.entries({ dark: 375, light: 1280 })) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize({ width, height: 800 });
-    await gone("", ".loading, .diagram:empty");
-    await eventually(async () => assert.deepEqual(await page.evaluate(findings), []));
+    await inspectScreen(page, colorScheme, { width, height: 800 });
   }
   assert.equal(await page.locator("#injected").count(), 0, "markup became an element");
 }
@@ -64,22 +39,6 @@ async function confirm(verb, plan, result) {
   await see(result, ".messages");
   await gone("", "dialog");
   await cluster("await-settled");
-}
-
-async function step(name, run, expected = /^$/) {
-  const began = Date.now();
-  try {
-    await run();
-    assert.deepEqual(
-      complaints.splice(0).filter((text) => !expected.test(text)),
-      [],
-    );
-    console.log(`ok: ${name} (${Date.now() - began} ms)`);
-  } catch (error) {
-    console.log(`FAILED: ${name}, at ${page.url()}\n${await page.innerText("body")}\n${complaints.join("\n")}`);
-    await browser.close();
-    throw error;
-  }
 }
 
 await step("each view has a link, and shows markup as text", async () => {
@@ -278,6 +237,7 @@ await step(
     await cluster("kill-leader");
     await see("no leader", "h1");
     await see("These data are stale", ".messages");
+    await see("start the missing voters", ".entry");
     await inspect();
     await visit(`${SYSTEM}/services/web`);
     await page.getByRole("button", { name: "Restart", disabled: true }).waitFor();

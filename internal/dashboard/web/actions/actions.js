@@ -1,6 +1,9 @@
 // The changes that the dashboard can make. An action yields a plan, and only that plan can be carried out.
 import { perform, post } from "../lib/api.js";
 import { bytes, command } from "../lib/format.js";
+import { serviceLink } from "../lib/router.js";
+
+/** @typedef {{instances: number, force: boolean}} Choices what the user has entered in the dialog */
 
 /**
  * @typedef {object} Action
@@ -8,10 +11,14 @@ import { bytes, command } from "../lib/format.js";
  * @property {string} title
  * @property {IconName} icon
  * @property {"deployer" | "admin"} role the least that may do it
+ * @property {string} [system] if the plan is refused during an outage of this system, the dialog shows the remedies
+ * @property {boolean} [endsOutage] it is such a remedy itself
  * @property {boolean} [dangerous]
  * @property {number} [instances] if set, the dialog asks for this number
- * @property {(instances: number) => string} command that does the same
- * @property {(instances: number) => Promise<Proposal>} plan
+ * @property {string} [forceLabel] if set, the dialog has a checkbox for --force
+ * @property {string} [resultLink] the view to open once the action has succeeded
+ * @property {(choices: Choices) => string} command that does the same
+ * @property {(choices: Choices) => Promise<Proposal>} plan
  */
 
 /** @typedef {Api["ActionPlan"] & {run?: () => Promise<string>}} Proposal run returns what to tell the user */
@@ -33,6 +40,7 @@ export const restart = (system, service) => ({
   title: `Restart ${service}`,
   icon: "rotate-cw",
   role: "deployer",
+  system,
   command: () => command(`restart ${service}`, system),
   plan: () =>
     generation(
@@ -47,8 +55,78 @@ export const start = (system, service) => ({
   title: `Start ${service}`,
   icon: "play",
   role: "deployer",
+  system,
   command: () => command(`start ${service}`, system),
   plan: () => generation({ system, kind: "start", services: [service] }, "The services that it depends on start too."),
+});
+
+/** @param {string} system @param {string} service @returns {Action} */
+export const stop = (system, service) => ({
+  verb: "Stop",
+  title: `Stop ${service}`,
+  icon: "power",
+  role: "deployer",
+  system,
+  dangerous: true,
+  command: () => command(`stop ${service}`, system),
+  plan: () =>
+    generation(
+      { system, kind: "stop", services: [service] },
+      "It stays stopped until somebody starts it, and so do the services that depend on it. Its data are kept.",
+    ),
+});
+
+/** @param {string} system @param {string} job @returns {Action} */
+export const runJob = (system, job) => ({
+  verb: "Run",
+  title: `Run ${job}`,
+  icon: "play",
+  role: "deployer",
+  system,
+  resultLink: serviceLink(system, job, "logs"),
+  command: () => command(`run ${job}`, system),
+  async plan() {
+    const { run, ...plan } = await generation({ system, kind: "run", services: [job] }, "The job runs once, now.");
+    const steps = plan.plans.flatMap(({ changes }) =>
+      changes
+        .filter(({ service, action }) => service === job && action !== "stop")
+        .map(({ node }) => `${job} starts on ${node}.`),
+    );
+    return {
+      summary: plan.summary,
+      steps: [...steps, "This page shows its output, and how it ended."],
+      warnings: plan.plans.flatMap(({ warnings = [] }) => warnings),
+      plans: [], // they call the run a restart
+      run: run && (() => run().then(() => `${job} was started.`)),
+    };
+  },
+});
+
+/**
+ * Switches the maintenance page.
+ * @param {string} system @param {boolean} on @param {string[]} urls whose visitors are affected
+ * @param {string} [host] that stands for one ingress; without it, all ingresses of the system are switched
+ * @returns {Action}
+ */
+export const maintenance = (system, on, urls, host) => ({
+  verb: on ? "Begin maintenance" : "End maintenance",
+  title: `${on ? "Begin" : "End"} maintenance of ${host ?? system}`,
+  icon: on ? "circle-pause" : "play",
+  role: "deployer",
+  dangerous: on,
+  command: () => command(`ingress maintenance ${on ? "on" : "off"}${host ? ` ${host}` : ""}`, system),
+  plan: async () => ({
+    summary: on
+      ? "The services keep running. The page stays until you end the maintenance, even after a deployment."
+      : "No service restarts.",
+    steps: urls.map((url) => `Visitors of ${url} ${on ? "see the maintenance page" : "reach the site again"}.`),
+    warnings: [],
+    plans: [],
+    async run() {
+      await post("/v1/ingress/maintenance", { system, on, hosts: host ? [host] : [] });
+      return on ? "Visitors see the maintenance page." : "The maintenance has ended.";
+    },
+  }),
 });
 
 /** @param {string} system @param {string} service @param {number} present @returns {Action} */
@@ -57,9 +135,10 @@ export const scale = (system, service, present) => ({
   title: `Scale ${service}`,
   icon: "scaling",
   role: "deployer",
+  system,
   instances: Math.max(1, present),
-  command: (instances) => command(`scale ${service} ${instances}`, system),
-  plan: (instances) =>
+  command: ({ instances }) => command(`scale ${service} ${instances}`, system),
+  plan: ({ instances }) =>
     generation(
       { system, kind: "scale", services: [service], instances },
       "The next deployment goes back to the number in its model.",
@@ -72,6 +151,7 @@ export const rollback = (system, to = 0) => ({
   title: `Roll ${system} back${to ? ` to generation ${to}` : ""}`,
   icon: "undo-2",
   role: "deployer",
+  system,
   command: () => command(to ? `rollback --to ${to}` : "rollback", system),
   plan: () => generation({ system, kind: "rollback", to }, "The earlier model is deployed again. Data are not rolled back."),
 });
@@ -98,6 +178,7 @@ export const snapshot = (system, service) => ({
   title: `Take a snapshot of ${service}`,
   icon: "camera",
   role: "deployer",
+  system,
   command: () => command(`snapshot ${service}`, system),
   plan: async () => ({
     ...(await post("/v1/snapshots/plan", { system, service })),
@@ -117,6 +198,7 @@ export const restore = ({ system, service, generation }) => ({
   title: `Replace the data of ${service}`,
   icon: "undo-2",
   role: "deployer",
+  system,
   dangerous: true,
   command: () => command(`restore ${service}@${generation}`, system),
   plan: async () => ({

@@ -14,27 +14,27 @@ export const pending = new Store(/** @type {Action | null} */ (null));
  * Says why the user cannot act, or returns "". This is a courtesy: the server decides.
  * @param {Action["role"]} needed
  */
-function useObstacle(needed) {
+export function useObstacle(needed) {
   const caller = useQuery("/v1/entrance").data?.caller;
   const { state } = useStore(connection);
   if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy)) {
     return `This needs the role ${needed}. Yours is ${caller.role}.`;
   }
-  if (state === "offline") return "The server does not answer.";
-  return state === "stale" ? "Nothing can be changed without a leader." : "";
+  if (state === "offline") return "The server does not answer. If its machine is down, open the dashboard of another manager.";
+  return state === "stale" ? "Nothing can be changed without a leader. The overview says how to get one back." : "";
 }
 
-/** @param {{action: Action}} props */
-function ActionButton({ action }) {
+/** @param {{action: Action, primary: boolean}} props */
+function ActionButton({ action, primary }) {
   const obstacle = useObstacle(action.role);
   // Not the attribute disabled: keyboards and fingers could then not ask for the reason.
   const press = () => (obstacle ? announce("info", obstacle) : pending.set(action));
   return html`
-    <button class="button" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>
+    <button class="button ${primary && !obstacle ? "primary" : ""}" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>
       ${icon(action.icon)}${action.verb}
     </button>
   `;
 }
 
-/** @param {Action} action */
-export const actionButton = (action) => h(ActionButton, { action });
+/** @param {Action} action @param {boolean} primary whether it is what the user should do next */
+export const actionButton = (action, primary = false) => h(ActionButton, { action, primary });

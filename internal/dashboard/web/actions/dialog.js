@@ -1,26 +1,64 @@
 // Shows an action's plan, and carries it out.
 import { planDetails } from "../components/changes.js";
 import { failure, loaded } from "../components/page.js";
+import { remedyList } from "../components/remedies.js";
 import { commandLine } from "../components/text.js";
 import { announce } from "../components/toast.js";
-import { html, useState } from "../lib/html.js";
-import { settle, useAnswer } from "../lib/query.js";
+import { h, html, useLayoutEffect, useState } from "../lib/html.js";
+import { revision } from "../lib/live.js";
+import { settle, useAnswer, useQuery } from "../lib/query.js";
+import { useStore } from "../lib/store.js";
 import { pending } from "./button.js";
+
+/** @import { Action, Choices, Proposal } from "./actions.js" */
 
 /** @param {Api["ActionPlan"]} plan @param {string} title */
 const planView = ({ summary, steps, plans, warnings }, title) => html`
-  ${summary !== title && html`<p class="muted">${summary}</p>`}
+  ${summary !== title && html`<p class="plan-summary">${summary}</p>`}
   ${
     steps.length > 0 && html`<ol class="steps">${steps.map((step) => html`<li>${step}</li>`)}</ol>`
   }${planDetails(plans, warnings)}
 `;
 
-/** @param {{action: import("./actions.js").Action, close: () => void}} props */
+/** The way on after a refusal: an outage is the likely reason for it. @param {{action: Action}} props */
+function Remedies({ action }) {
+  const systems = useQuery("/v1/systems").data?.systems ?? [];
+  return !action.endsOutage && remedyList(systems.filter(({ system }) => system === action.system));
+}
+
+/**
+ * A refused plan is requested again whenever the cluster changes, because many refusals pass: a node that has only just gone
+ * down, a deployment under way. An accepted plan stays as the user has read it, until round changes.
+ * @param {Action} action @param {Choices} choices @param {number} round
+ * @returns {Result<Proposal>}
+ */
+function usePlan(action, choices, round) {
+  const current = useStore(revision);
+  const inputs = JSON.stringify([choices, round]);
+  const [asked, setAsked] = useState({ revision: current, inputs, refusal: /** @type {Result<Proposal>} */ ({}) });
+  const plan = useAnswer(() => action.plan(choices), `${inputs} ${asked.revision}`);
+  useLayoutEffect(() => {
+    if (plan.error && asked.revision !== current) setAsked({ revision: current, inputs, refusal: plan });
+  }, [plan.error, current]);
+  const isWaiting = !plan.data && !plan.error;
+  return isWaiting && asked.inputs === inputs ? asked.refusal : plan;
+}
+
+/** @param {Result<Proposal>} plan @param {boolean} busy */
+function footnote(plan, busy) {
+  if (busy) return "This goes on if you close the dialog.";
+  return plan.error ? "This is checked again when the cluster changes." : "Recorded in the audit log.";
+}
+
+/** @param {{action: Action, close: () => void}} props */
 export function ActionForm({ action, close }) {
   const [instances, setInstances] = useState(String(action.instances ?? 0));
+  const [force, setForce] = useState(false);
   const [round, setRound] = useState(0);
   const [attempt, setAttempt] = useState(/** @type {Result<string> & {busy?: boolean}} */ ({}));
-  const plan = useAnswer(() => action.plan(Math.trunc(Number(instances))), `${instances} ${round}`);
+  const choices = { instances: Math.trunc(Number(instances)), force };
+  const plan = usePlan(action, choices, round);
+  const hasNothingToConfirm = Boolean(plan.error) || (plan.data && !plan.data.run);
 
   /** @param {Event} event */
   async function submit(event) {
@@ -31,6 +69,7 @@ export function ActionForm({ action, close }) {
     setAttempt({ error });
     if (!error) {
       announce("ok", data);
+      if (action.resultLink && pending.value === action) location.hash = action.resultLink;
       close();
     } else if (pending.value !== action) announce("failed", `${action.title}: ${error.message}`);
     else if (error.code === "stale") setRound(round + 1);
@@ -38,6 +77,11 @@ export function ActionForm({ action, close }) {
 
   /** @param {Typing} event */
   const type = (event) => setInstances(event.currentTarget.value);
+  const confirmButton = html`
+    <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || attempt.busy}>
+      ${attempt.busy ? "Working…" : action.verb}
+    </button>
+  `;
   return html`
     <form onSubmit=${submit}>
       <div class="dialog-body stack">
@@ -53,16 +97,22 @@ export function ActionForm({ action, close }) {
         }
         ${attempt.error && failure(attempt.error)}
         <div class="stack plan" aria-live="polite">${loaded(plan, (data) => planView(data, action.title))}</div>
-        ${commandLine(action.command(Number(instances)))}
+        ${plan.error && h(Remedies, { action })}
+        ${
+          action.forceLabel &&
+          html`
+            <label class="checkbox small">
+              <input type="checkbox" checked=${force} disabled=${attempt.busy} onChange=${() => setForce(!force)} />
+              ${action.forceLabel}
+            </label>
+          `
+        }
+        ${commandLine(action.command(choices))}
       </div>
       <div class="dialog-footer row">
-        <span class="grow muted small">
-          ${attempt.busy ? "This goes on if you close the dialog." : "Recorded in the audit log."}
-        </span>
-        <button type="button" class="button" onClick=${close}>${attempt.busy ? "Close" : "Cancel"}</button>
-        <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || attempt.busy}>
-          ${attempt.busy ? "Working…" : action.verb}
-        </button>
+        <span class="grow muted small">${footnote(plan, Boolean(attempt.busy))}</span>
+        <button type="button" class="button" onClick=${close}>${attempt.busy || hasNothingToConfirm ? "Close" : "Cancel"}</button>
+        ${!hasNothingToConfirm && confirmButton}
       </div>
     </form>
   `;

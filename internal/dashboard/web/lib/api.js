@@ -64,16 +64,27 @@ export async function stream(route, params, signal) {
 }
 
 /**
- * Performs a step as a sequence, which the agent completes even if the tab is closed.
+ * Performs requests as a sequence, which the agent completes even if the tab is closed or the phone is locked.
+ * @template {PostRoute & Api["Step"]["route"]} R
+ * @param {R} route @param {RequestBody<R>[]} bodies
+ * @returns {Promise<Answer<R, "post">[]>}
+ */
+export async function performAll(route, bodies) {
+  const steps = bodies.map((body) => ({ route, body }));
+  const response = await send("/v1/sequence", { method: "POST", body: JSON.stringify({ steps }) });
+  /** @type {Api["StepResult"][]} */
+  const results = (await response.text()).split("\n").filter(Boolean).map(decode);
+  const failure = results.at(-1)?.failure;
+  if (failure) throw new Failure(failure);
+  if (results.length < steps.length) throw Failure.from(undefined); // the connection ended early
+  return results.map(({ answer }) => /** @type {Answer<R, "post">} */ (answer));
+}
+
+/**
  * @template {PostRoute & Api["Step"]["route"]} R
  * @param {R} route @param {RequestBody<R>} body
- * @returns {Promise<Answer<R, "post">>}
  */
-export async function perform(route, body) {
-  const step = await post("/v1/sequence", { steps: [{ route, body }] });
-  if (step.failure) throw new Failure(step.failure);
-  return /** @type {Answer<R, "post">} */ (step.answer);
-}
+export const perform = async (route, body) => /** @type {Answer<R, "post">} */ ((await performAll(route, [body]))[0]);
 
 /** @param {Response} response */
 async function* batches(response) {

@@ -16,6 +16,9 @@ export const number = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
 /** @param {number} n @param {string} noun */
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 
+/** Joins names as in a sentence. @param {string[]} names */
+export const listed = (names) => (names.length > 1 ? `${names.slice(0, -1).join(", ")} and ${names.at(-1)}` : names.join(""));
+
 /** @param {number} n */
 export const rounded = (n) => String(n >= 10 ? Math.round(n) : Number(n.toPrecision(2)));
 

@@ -33,7 +33,9 @@ function listenToKeys(jump) {
 /** @param {string} state of the connection @param {boolean} failing whether the last query failed */
 function staleReason(state, failing) {
   if (state === "stale") return "The node that answers is cut off from the leader.";
-  return state === "offline" || failing ? "The server does not answer. Reconnecting…" : "";
+  return state === "offline" || failing
+    ? "The server does not answer. Reconnecting… If its machine is down, open the dashboard of another manager."
+    : "";
 }
 
 /** @param {{stale: string}} props */
@@ -85,7 +87,11 @@ export function Shell() {
   const confirmation =
     action &&
     ActionForm &&
-    h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) });
+    h(Dialog, {
+      label: action.title,
+      onClose: () => pending.set(null),
+      draw: (close) => h(ActionForm, { key: action.title, action, close }),
+    });
   return html`
     <div class="shell ${stale && "stale"}">
       <button class="button skip" onClick=${focusView}>Skip to the content</button>

@@ -1,6 +1,7 @@
 import { table } from "../components/lists.js";
 import { empty, loaded, PageHeader, section } from "../components/page.js";
 import { problemList } from "../components/problems.js";
+import { remedyList } from "../components/remedies.js";
 import { badge, status } from "../components/status.js";
 import { dotted, tag, time } from "../components/text.js";
 import { label } from "../lib/format.js";
@@ -60,8 +61,10 @@ const silenceTable = (silences) =>
     ["Ends", ({ until }) => time(until), "number"],
   ]);
 
-export const Alerts = () => [
+/** @param {{overview: Api["Overview"]}} props */
+export const Alerts = ({ overview }) => [
   h(PageHeader, { title: "Alerts", about: "Problems that last, and who is told of them." }),
+  remedyList(overview.systems),
   loaded(useQuery("/v1/alerts"), ({ alerts, receivers, silences }) => [
     section("Open", alertList(alerts)),
     section("Receivers", receiverTable(receivers)),

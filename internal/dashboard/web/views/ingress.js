@@ -1,10 +1,12 @@
 // The published hosts of a system, and their newest requests.
+import { maintenance as switchMaintenance } from "../actions/actions.js";
+import { actionButton } from "../actions/button.js";
 import { segmented } from "../components/controls.js";
 import { bounded, table } from "../components/lists.js";
 import { empty, loaded, partial, section } from "../components/page.js";
 import { badge, notice, status } from "../components/status.js";
-import { commandLine, dotted, link, muted, nodeName, time, urlLink } from "../components/text.js";
-import { bytes, clock, command, percent, rounded } from "../lib/format.js";
+import { dotted, link, muted, nodeName, time, urlLink } from "../components/text.js";
+import { bytes, clock, percent, rounded } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
@@ -67,8 +69,8 @@ const ways = ({ floating = [], records = [] }) =>
     ),
   ].map((line) => html`<div class="row wrap">${muted(line)}</div>`);
 
-/** @param {Api["Ingress"]} ingress */
-function ingressSection(ingress) {
+/** @param {Api["Ingress"]} ingress @param {boolean} alone whether the system has no other, so that its own button is enough */
+function ingressSection(ingress, alone) {
   const { system, hosts, urls, certificates, maintenance, paths, nodes, faults = [] } = ingress;
   const serving = nodes.filter(({ fault }) => !fault).map(({ name }) => name);
   /** @param {string} url @param {number} i */
@@ -79,8 +81,7 @@ function ingressSection(ingress) {
     urls.map(host),
     ways(ingress),
     faults.map((fault) => notice("warning", fault)),
-    maintenance &&
-      notice("warning", ["Visitors see the maintenance page.", commandLine(command("ingress maintenance off", system))]),
+    maintenance && notice("warning", "Visitors see the maintenance page."),
     nodes.map(({ name, fault }) => fault && notice("warning", `Node ${name}: ${fault}`)),
     table(paths, [
       ["Path", ({ prefix }) => html`<code>${prefix}</code>`],
@@ -88,7 +89,10 @@ function ingressSection(ingress) {
       ["Rules", rules, "wide"],
     ]),
   ];
-  return section(hosts[0] ?? "", content, muted(`Served by ${serving.join(", ") || "no node"}`));
+  return section(hosts[0] ?? "", content, [
+    muted(`Served by ${serving.join(", ") || "no node"}`),
+    !alone && actionButton(switchMaintenance(system, !maintenance, urls, hosts[0])),
+  ]);
 }
 
 /** @param {number} code */
@@ -124,6 +128,6 @@ function Requests({ system }) {
 export const Ingress = ({ status: { system } }) =>
   loaded(useQuery("/v1/ingress", { system }), (all) =>
     all.length > 0
-      ? [bounded(all, 10, (shown) => shown.map(ingressSection)), h(Requests, { system })]
+      ? [bounded(all, 10, (shown) => shown.map((ingress) => ingressSection(ingress, all.length === 1))), h(Requests, { system })]
       : empty("lock", "Nothing is published", html`In the model: <code>ingress "shop.example.org" { service = "web" }</code>`),
   );

@@ -4,6 +4,7 @@ import { Charts } from "../components/charts.js";
 import { meter } from "../components/meter.js";
 import { empty, facts, loaded, notFound, PageHeader, section } from "../components/page.js";
 import { problemList } from "../components/problems.js";
+import { remedyList } from "../components/remedies.js";
 import { badge } from "../components/status.js";
 import { dotted, tag } from "../components/text.js";
 import { forecast, useWhatIf } from "../components/whatif.js";
@@ -56,6 +57,7 @@ export function NodePage({ overview, node }) {
         about: dotted(label(role), address, zone),
         actions: actionButton(drain(node, status === "draining")),
       }),
+      remedyList(overview.systems, ({ nodes }) => nodes.includes(node)),
       problemList(overview.problems.filter((problem) => problem.node === node || problem.cause?.node === node)),
       html`
         <div class="charts">

@@ -3,6 +3,7 @@ import { deployedBy, deployment } from "../components/deployment.js";
 import { bounded } from "../components/lists.js";
 import { empty, loaded, section, useTitle } from "../components/page.js";
 import { byCause, problemList } from "../components/problems.js";
+import { remedyList } from "../components/remedies.js";
 import { badge, look, sign, urgentFirst } from "../components/status.js";
 import { dotted, link, muted } from "../components/text.js";
 import { count } from "../lib/format.js";
@@ -39,7 +40,7 @@ function headline(overview, state) {
 }
 
 /** @param {Api["Status"]} status */
-function systemCard({ system, condition, summary, services, instances, generation, deployed, urls = [] }) {
+function systemCard({ system, condition, summary, services, instances, generation, deployed, urls = [], maintenance }) {
   const cells = urgentFirst(services)
     .slice(0, MAX_CELLS)
     .map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
@@ -48,7 +49,7 @@ function systemCard({ system, condition, summary, services, instances, generatio
       <div>
         <div class="row">
           <h3 class="grow clip">${system}</h3>
-          ${badge(condition)}
+          ${maintenance && badge("warning", "maintenance")}${badge(condition)}
         </div>
         <p class="muted small">
           ${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}
@@ -101,6 +102,7 @@ export function Overview({ overview }) {
         </div>
       </header>
     `,
+    remedyList(systems),
     problemList(urgentProblems(overview), 5),
     systems.map(deployment).filter(Boolean).slice(0, 3),
     section(

@@ -1,4 +1,6 @@
 // The replicas of a database server or a mirror, or those on a node.
+import { actionButton } from "../actions/button.js";
+import { promote } from "../actions/failover.js";
 import { table } from "../components/lists.js";
 import { facts, section } from "../components/page.js";
 import { status, urgentFirst } from "../components/status.js";
@@ -52,6 +54,7 @@ export function Mirror({ system }) {
       ["Size", disk && bytes(disk.size)],
       ["Used", disk?.used && bytes(disk.used)],
     ]),
+    replica && actionButton(promote(replica)),
   );
 }
 
@@ -64,5 +67,6 @@ export const replicaSection = ({ replicas, namedBy }) =>
       [namedBy, (replica) => (namedBy === "Node" ? nodeName(replica.node) : serviceName(replica))],
       ["Status", (replica) => h(Standing, { replica })],
       ["Lag", (replica) => h(Lag, { replica }), "number"],
+      ["Promote", (replica) => actionButton(promote(replica)), "action"],
     ]),
   );

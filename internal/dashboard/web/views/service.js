@@ -1,9 +1,11 @@
-import { restart, scale, snapshot, start } from "../actions/actions.js";
+import { restart, runJob, scale, snapshot, start, stop } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
+import { takeOverService } from "../actions/failover.js";
 import { Charts } from "../components/charts.js";
 import { bounded, list } from "../components/lists.js";
 import { empty, facts, PageHeader, section, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
+import { remedyList } from "../components/remedies.js";
 import { badge, sign } from "../components/status.js";
 import { dotted, muted, nodeName, output } from "../components/text.js";
 import { h, html } from "../lib/html.js";
@@ -78,6 +80,33 @@ function running(instances, replicas, of) {
   ];
 }
 
+/**
+ * Returns the actions that can succeed now. While a service waits for a node, the remedy of its system takes their place.
+ * @param {Api["Status"]} status @param {Api["ServiceStatus"]} state @param {Api["Instance"][]} all of the service
+ */
+function actionsOf({ system, remedies }, { name, condition }, all) {
+  const instances = all.filter(({ obsolete }) => !obsolete);
+  const managed = instances.some((instance) => instance.managed);
+  if (all.some(isMirror)) return [];
+  if (instances.some(({ stranded }) => stranded)) return remedies ? [] : [takeOverService(system, name)];
+  if (remedies && instances.every(({ phase }) => phase === "lost")) return [];
+  const onData = managed ? [snapshot(system, name)] : [];
+  if (condition === "stopped") return [start(system, name), ...onData];
+  if (instances.some(({ job }) => job)) {
+    const isScheduled = instances.some(({ next_run }) => next_run);
+    return [runJob(system, name), ...onData, ...(isScheduled ? [stop(system, name)] : [])];
+  }
+  const nodes = instances.filter(({ index }) => !index).length;
+  return [restart(system, name), stop(system, name), ...(managed ? onData : [scale(system, name, nodes)])];
+}
+
+/** @param {Api["Run"]} run */
+function lastRun({ outcome, exit_code, reason }) {
+  if (!outcome) return "the run by hand has not ended";
+  if (outcome === "done") return "the last run by hand succeeded";
+  return `the last run by hand failed: ${exit_code ? `exit code ${exit_code}` : reason}`;
+}
+
 /** @param {{overview: Api["Overview"], system: string, service: string, tab: string}} props */
 export function Service({ overview, system, service, tab }) {
   const status = overview.systems.find((each) => each.system === system);
@@ -85,13 +114,11 @@ export function Service({ overview, system, service, tab }) {
   const instances = status?.instances.filter((instance) => instance.service === service) ?? [];
   const replicas = status?.replicas?.filter((replica) => replica.service === service) ?? [];
   const managed = instances.some((instance) => instance.managed);
-  const nodes = instances.filter(({ obsolete, index }) => !obsolete && !index).length;
+  const run = instances.find((instance) => !instance.obsolete && instance.run)?.run;
   const graph = useQuery("/v1/graph", { system }).data;
   const described = graph?.services.find(({ name }) => name === service);
-  const actions = state && [
-    (state.condition === "stopped" ? start : restart)(system, service),
-    managed ? snapshot(system, service) : scale(system, service, nodes),
-  ];
+  const actions = status && state ? actionsOf(status, state, instances) : [];
+  const isOut = state?.condition !== "ready" || instances.some(({ stranded }) => stranded);
 
   function content() {
     if (tab === "logs") return h(Logs, { system, service, instances });
@@ -109,9 +136,14 @@ export function Service({ overview, system, service, tab }) {
       title: service,
       parents: [[system, systemLink(system)]],
       badge: state && badge(state.condition),
-      about: dotted(state && `${state.ready} of ${state.wanted} ready`, described?.description ?? described?.type),
-      actions: !instances.some(isMirror) && actions?.map(actionButton),
+      about: dotted(
+        state && `${state.ready} of ${state.wanted} ready`,
+        described?.description ?? described?.type,
+        run && lastRun(run),
+      ),
+      actions: actions.length > 0 && actions.map((action) => actionButton(action)),
     }),
+    status && isOut && remedyList([status]),
     tabs(
       { "": "Overview", logs: "Logs", events: "Events", ...((managed || !state) && { snapshots: "Snapshots" }) },
       tab,

@@ -1,6 +1,7 @@
 // The snapshots of one service.
 import { restore } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
+import { takeOverService } from "../actions/failover.js";
 import { table } from "../components/lists.js";
 import { empty, loaded, section } from "../components/page.js";
 import { status } from "../components/status.js";
@@ -16,9 +17,13 @@ export function Snapshots({ system, service }) {
   const present = useQuery("/v1/systems")
     .data?.systems.find((each) => each.system === system)
     ?.instances.find((instance) => instance.service === service && !instance.obsolete);
-  /** Each type numbers its own snapshots, and a restore takes those of the present one. @param {Api["Snapshot"]} snapshot */
-  const offer = (snapshot) =>
-    present && present.container !== snapshot.container ? muted(`As ${snapshot.container}`) : actionButton(restore(snapshot));
+  /** @param {Api["Snapshot"]} snapshot */
+  function offer(snapshot) {
+    // Each type numbers its own snapshots, and a restore takes those of the present one.
+    if (present && present.container !== snapshot.container) return muted(`As ${snapshot.container}`);
+    // A plain restore saves the present data first, which is impossible while they are out of reach.
+    return actionButton(present?.stranded ? takeOverService(system, service, snapshot.generation) : restore(snapshot));
+  }
   const copies = h(Copies, { system, service });
   return loaded(useQuery("/v1/snapshots", { system, service }), (snapshots) => {
     if (snapshots.length === 0) {

@@ -1,11 +1,13 @@
-import { rollback } from "../actions/actions.js";
+import { maintenance, rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
 import { failureCost } from "../components/cost.js";
 import { briefProgress, deployedBy, deployment } from "../components/deployment.js";
 import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
-import { badge } from "../components/status.js";
+import { remedyList } from "../components/remedies.js";
+import { badge, notice } from "../components/status.js";
 import { dotted, link, urlLink } from "../components/text.js";
+import { listed } from "../lib/format.js";
 import { h } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
@@ -29,9 +31,16 @@ function page(status, problems, tab) {
     ...urls.slice(0, FIRST_URLS).map(urlLink),
     urls.length > FIRST_URLS && link(systemLink(system, "ingress"), `and ${urls.length - FIRST_URLS} more`),
   );
-  const actions = [condition === "deploying" && briefProgress(status.progress), generation > 1 && actionButton(rollback(system))];
+  const closed = status.maintenance ?? [];
+  const actions = [
+    condition === "deploying" && briefProgress(status.progress),
+    urls.length > 0 && actionButton(closed.length > 0 ? maintenance(system, false, closed) : maintenance(system, true, urls)),
+    generation > 1 && actionButton(rollback(system)),
+  ];
   return [
     h(PageHeader, { title: system, badge: badge(condition), about, actions }),
+    remedyList([status]),
+    closed.length > 0 && tab !== "ingress" && notice("warning", `Visitors of ${listed(closed)} see the maintenance page.`),
     tabs(TABS, tab, (name) => systemLink(system, name)),
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),

@@ -1,0 +1,95 @@
+// The actions that let data continue on another node.
+import { perform, performAll, post } from "../lib/api.js";
+import { command, duration, listed } from "../lib/format.js";
+import { now } from "../lib/live.js";
+
+/** @import { Action, Proposal } from "./actions.js" */
+
+/** @typedef {{request: RequestBody<"/v1/restore">, plan: Api["ActionPlan"]}} PlannedRestore */
+
+/** @param {Api["ActionPlan"]} plan */
+function sourceOfData({ summary, at }) {
+  const age = at ? ` (${duration(Math.max(1, (now.value - Date.parse(at)) / 1000))} old)` : "";
+  return `${summary}${age}.`;
+}
+
+/**
+ * The volumes of one mirror share a promotion, which must be requested only once.
+ * @param {PlannedRestore[]} restores
+ */
+const withoutRepeats = (restores) => [...new Map(restores.map((each) => [each.plan.summary, each])).values()];
+
+/** @param {Api["Restored"][]} results */
+function takeOverReport(results) {
+  const unreachable = [...new Set(results.flatMap(({ may_run_on }) => may_run_on ?? []))];
+  const caution =
+    unreachable.length > 0 ? ` Switch ${listed(unreachable)} off if you can: the services may still run there.` : "";
+  return `Took over ${listed(results.map(({ service }) => service))}. The services are starting on another node.${caution}`;
+}
+
+/** @param {RequestBody<"/v1/restore">[]} requests @returns {Promise<Proposal>} */
+async function planTakeOver(requests) {
+  const restores = withoutRepeats(
+    await Promise.all(requests.map(async (request) => ({ request, plan: await post("/v1/restore/plan", request) }))),
+  );
+  const plans = restores.map(({ plan }) => plan);
+  async function run() {
+    // With "planned", the server refuses a copy that is older than the one shown here.
+    const bodies = restores.map(({ request, plan }) => ({
+      ...request,
+      planned: { generation: plan.generation, promotion: plan.promotion },
+    }));
+    return takeOverReport(await performAll("/v1/restore", bodies));
+  }
+  return {
+    summary: plans.map(sourceOfData).join("\n"),
+    steps: [...plans.flatMap(({ steps }) => steps), "The services that use these data start again."],
+    warnings: plans.flatMap(({ warnings }) => warnings),
+    // Each forecast assumes that the other data stay where they are, so only a single one is true.
+    plans: plans.length === 1 ? plans.flatMap((plan) => plan.plans) : [],
+    run,
+  };
+}
+
+/**
+ * @param {string} system @param {string[]} services whose data are out of reach
+ * @param {string} hint the command that does the same
+ * @param {number} generation of the snapshot; 0 is the best copy
+ * @returns {Action}
+ */
+export const takeOver = (system, services, hint, generation = 0) => ({
+  verb: "Take over",
+  title: `Take over ${listed(services)}`,
+  icon: "arrow-right",
+  role: "deployer",
+  system,
+  dangerous: true,
+  endsOutage: generation === 0,
+  forceLabel: "The old machine is switched off, so do not wait for its services to stop",
+  command: ({ force }) => (force ? hint.replaceAll("--take-over", "--take-over --force") : hint),
+  plan: ({ force }) => planTakeOver(services.map((service) => ({ system, service, generation, take_over: true, force }))),
+});
+
+/** @param {string} system @param {string} service @param {number} generation of the snapshot; 0 is the best copy */
+export const takeOverService = (system, service, generation = 0) =>
+  takeOver(system, [service], command(`restore ${service}${generation ? `@${generation}` : ""} --take-over`, system), generation);
+
+/** @param {Api["Replica"]} replica @returns {Action} */
+export const promote = ({ system, service, node }) => ({
+  verb: "Promote",
+  title: `Make ${node} the primary of ${service}`,
+  icon: "arrow-right",
+  role: "deployer",
+  system,
+  dangerous: true,
+  command: () => command(`promote ${service} --to ${node}`, system),
+  async plan() {
+    const plan = await post("/v1/promote/plan", { system, service, to: node });
+    async function run() {
+      const done = await perform("/v1/promote", { system, service, to: node, accept_loss: plan.promotion?.unproven });
+      const caution = done.may_run_on ? ` Switch ${done.may_run_on} off if you can: the old primary may still run there.` : "";
+      return `The primary of ${service} is on ${done.promotion.node}.${caution}`;
+    }
+    return { ...plan, run };
+  },
+});
