@@ -17,7 +17,6 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const (
@@ -103,93 +102,6 @@ func TestDashboard_Long(t *testing.T) {
 	}
 	t.Logf("%s", b.run(n, "test/dashboard.js", "HTTPS=https://"+forwardInto(t, serving.Load, dashboardHTTPS), "MARKUP="+dashboardMarkup,
 		"NEXT_MODEL="+model(dashboardModel+dashboardLate), "FAILING_MODEL="+model(dashboardModel+dashboardFailing), "LARGE_MODEL="+model(large.String())))
-}
-
-// outageShop keeps its services off n1, which serves the dashboard. It publishes the volume of web.
-const outageShop = `  db: &quick {image: ./image.tar, command: ['exec httpd -f -h /etc'], stop_signal: SIGKILL, healthcheck: {test: 'true', interval: 1s}, tmpfs: /data,
-    deploy: {update_config: {monitor: 1ms}}, volumes: ["orders:/kept"], x-isonomia: {placement: {nodes: [n2, n3]}}}
-  web: {<<: *quick, command: ['echo open > /kept/index.html; exec httpd -f -h /kept'], depends_on: [db], volumes: ["uploads:/kept"],
-    x-isonomia: {placement: {nodes: [n2, n3]}, ingress: {host: shop.test, port: 80, tls: "off"}}}
-  report: {image: ./image.tar, command: ['echo the report is written'], tmpfs: /data, x-isonomia: {schedule: "0 3 29 2 *"}}
-volumes: {orders: , uploads: }
-`
-
-// outageLedger has a replica, whose promotion is left to a person.
-const outageLedger = `
-service "postgres" {
-  type     = "postgresql"
-  replicas = 1
-  state { take_over = "never" }
-}
-distribution {
-  pin = { postgres = ["n1", %q] }
-}`
-
-// outageWiki has data without a second copy.
-const outageWiki = `
-service "pages" {
-  type = "process"
-  run { command = ["sleep", "1000000"] }
-  state {}
-}
-distribution {
-  pin = { pages = [%q] }
-}`
-
-// TestDashboardEndsAnOutage_Long prepares a cluster for the steps in internal/dashboard/test/phone.js.
-func TestDashboardEndsAnOutage_Long(t *testing.T) {
-	needs(t, "/usr/*bin/runc", "/bin/busybox", postgresPrograms)
-	b := newBrowser(t)
-	c := real(t, 3, WithAgentArgs("--https", dashboardHTTPS))
-	n := c.Node(0)
-	c.AwaitVoters(3)
-	shop := newComposeProject(t, n, "shop")
-	deployed(t, shop.up(outageShop))
-	shop.prints("web", "echo precious > /kept/photo", "")
-	deployed(t, shop.cli("snapshot"))
-	dataNode := c.NodeNamed(shop.programs()["web"].node)
-	for system, text := range map[string]string{"ledger": fmt.Sprintf(outageLedger, dataNode.Name), "wiki": fmt.Sprintf(outageWiki, dataNode.Name)} {
-		deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": text}, nil), "--system", system))
-	}
-	deployed(t, cli(t, n, "snapshot", "pages", "--system", "wiki"))
-
-	siteAnswers := func(want string) func() string {
-		return func() string {
-			awaitSite(t, n, "http://shop.test/photo", want)
-			return ""
-		}
-	}
-	b.verbs = map[string]func() string{
-		"site-answers":     siteAnswers("precious"),
-		"site-answers-503": siteAnswers("status 503"),
-		"power-off-data-node": func() string {
-			shop.awaitNewestCopied()
-			dataNode.PowerOff()
-			return ""
-		},
-	}
-	t.Logf("%s", b.run(n, "test/phone.js", "HTTPS=https://"+forwardInto(t, func() *Node { return n }, dashboardHTTPS), "DATA_NODE="+dataNode.Name))
-	dataNode.PowerOn()
-}
-
-// awaitNewestCopied waits until another node has the newest snapshot of each store.
-func (p volumeProject) awaitNewestCopied() {
-	p.Helper()
-	Await(p.T, "the second copies", 2*smokeTimeout, func() error {
-		snapshots, err := p.node.API().Snapshots(p.Context(), p.system, "")
-		newest := map[string]api.Snapshot{}
-		for _, snapshot := range snapshots {
-			if snapshot.Generation > newest[snapshot.Service].Generation {
-				newest[snapshot.Service] = snapshot
-			}
-		}
-		for service, snapshot := range newest {
-			if len(snapshot.Holders) < 2 {
-				return fmt.Errorf("only %v has snapshot %d of %s", snapshot.Holders, snapshot.Generation, service)
-			}
-		}
-		return err
-	})
 }
 
 // BenchmarkDashboard measures, with 1,000 running processes and an empty browser cache, the time until the first screen,

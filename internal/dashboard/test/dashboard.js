@@ -49,6 +49,7 @@ await step("each view has a link, and shows markup as text", async () => {
     [SYSTEM, ".drawing:has(.edge) .box", "notes"],
     [`${SYSTEM}/services`, "tr", /web.*Ready.*1 of 1/],
     [`${SYSTEM}/ingress`, "main:has(a[href='http://old.test']) tr", /308.*GET old.test/],
+    [`${SYSTEM}/images`, ".empty", "No images"],
     [`${SYSTEM}/services/web`, "main:has(canvas) header", MARKUP],
     [`${SYSTEM}/services/talker/logs`, ".log-line", MARKUP],
     [`${SYSTEM}/services/notes/snapshots`, "tr", "notes@1"],
@@ -137,6 +138,8 @@ await step("a deployment is seen as it runs, and rolled back", async () => {
   await see("late", ".box[data-tone=good]");
   await cluster("await-settled");
   await button("Roll back").click();
+  await page.getByRole("checkbox").check();
+  await see("rollback --keep-secrets", "dialog .command");
   await confirm("Roll back", /Stoplate/, "was accepted");
   await gone("late", ".box");
 });

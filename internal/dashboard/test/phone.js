@@ -63,6 +63,24 @@ await step("a job is run, and shows its output and its end", async () => {
   await inspect("job");
 });
 
+await step("images are listed, and their registry is asked only on request", async () => {
+  await cluster("publish-updates");
+  const requests = await cluster("count-registry-requests");
+  await visit("/systems/shop/images");
+  await see(/web.*shop:1\.0.*[0-9a-f]{12}.*2 d ago.*Not checked/, "tr");
+  assert.equal(await cluster("count-registry-requests"), requests);
+  await button("Check for updates").tap();
+  await see(/web.*Update available.*The tag is now 1\.0\.1.*Newer tags: 1\.1/, "tr");
+  await see("isonomia up --pull always web --system shop", ".command");
+  await inspect("images");
+});
+
+await step("the Compose file is shown", async () => {
+  await visit("/systems/shop/files");
+  await see("echo the report is written", "section[aria-label='compose.yaml'] pre");
+  await inspect("files");
+});
+
 async function primaryOfLedger() {
   const { instances } = JSON.parse(await cluster("status", "--system", "ledger", "--json"));
   return instances.find(({ role, obsolete }) => role === "primary" && !obsolete)?.node;
@@ -133,11 +151,13 @@ async function signIn(role) {
   await button("Sign in", page).tap();
 }
 
-await step("a reader learns which role the take-over needs, and nothing of other systems", async () => {
+await step("a reader learns which role the take-over needs, and sees neither files nor other systems", async () => {
   await signIn("reader");
   await see("This needs the role deployer", ".outage");
   await inspect("reader");
   assert.doesNotMatch(await page.innerText("main"), /wiki|pages/);
+  await visit("/systems/shop/files");
+  await see("Only deployers and admins may read the files");
 });
 
 await step("a deployer takes over from the overview, and the site answers again with its data", async () => {

@@ -3,7 +3,7 @@ import { perform, post } from "../lib/api.js";
 import { bytes, command } from "../lib/format.js";
 import { serviceLink } from "../lib/router.js";
 
-/** @typedef {{instances: number, force: boolean}} Choices what the user has entered in the dialog */
+/** @typedef {{instances: number, checked: boolean}} Choices what the user has entered in the dialog */
 
 /**
  * @typedef {object} Action
@@ -15,7 +15,7 @@ import { serviceLink } from "../lib/router.js";
  * @property {boolean} [endsOutage] it is such a remedy itself
  * @property {boolean} [dangerous]
  * @property {number} [instances] if set, the dialog asks for this number
- * @property {string} [forceLabel] if set, the dialog has a checkbox for --force
+ * @property {string} [checkbox] if set, the dialog has a checkbox with this label
  * @property {string} [resultLink] the view to open once the action has succeeded
  * @property {(choices: Choices) => string} command that does the same
  * @property {(choices: Choices) => Promise<Proposal>} plan
@@ -152,8 +152,13 @@ export const rollback = (system, to = 0) => ({
   icon: "undo-2",
   role: "deployer",
   system,
-  command: () => command(to ? `rollback --to ${to}` : "rollback", system),
-  plan: () => generation({ system, kind: "rollback", to }, "The earlier model is deployed again. Data are not rolled back."),
+  checkbox: "Keep the present values of secrets, because a password was changed on purpose",
+  command: ({ checked }) => command(`rollback${to ? ` --to ${to}` : ""}${checked ? " --keep-secrets" : ""}`, system),
+  plan: ({ checked }) =>
+    generation(
+      { system, kind: "rollback", to, keep_secrets: checked || undefined }, // an earlier release does not know the field
+      "The earlier model is deployed again. Data are not rolled back.",
+    ),
 });
 
 /** @param {string} node @param {boolean} undo @returns {Action} */

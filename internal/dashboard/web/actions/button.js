@@ -24,17 +24,23 @@ export function useObstacle(needed) {
   return state === "stale" ? "Nothing can be changed without a leader. The overview says how to get one back." : "";
 }
 
-/** @param {{action: Action, primary: boolean}} props */
-function ActionButton({ action, primary }) {
-  const obstacle = useObstacle(action.role);
+/** @typedef {Pick<Action, "verb" | "title" | "icon" | "role"> & {press: () => void, primary?: boolean}} ButtonProps */
+
+/** @param {ButtonProps} props */
+function GuardedButton({ verb, title, icon: shape, role, press, primary }) {
+  const obstacle = useObstacle(role);
   // Not the attribute disabled: keyboards and fingers could then not ask for the reason.
-  const press = () => (obstacle ? announce("info", obstacle) : pending.set(action));
+  const click = () => (obstacle ? announce("info", obstacle) : press());
+  const kind = primary && !obstacle ? "primary" : "";
   return html`
-    <button class="button ${primary && !obstacle ? "primary" : ""}" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>
-      ${icon(action.icon)}${action.verb}
+    <button class="button ${kind}" aria-disabled=${Boolean(obstacle)} title=${obstacle || title} onClick=${click}>
+      ${icon(shape)}${verb}
     </button>
   `;
 }
 
+/** A button that explains itself instead of acting if the user may not use it now. @param {ButtonProps} props */
+export const guardedButton = (props) => h(GuardedButton, props);
+
 /** @param {Action} action @param {boolean} primary whether it is what the user should do next */
-export const actionButton = (action, primary = false) => h(ActionButton, { action, primary });
+export const actionButton = (action, primary = false) => guardedButton({ ...action, primary, press: () => pending.set(action) });

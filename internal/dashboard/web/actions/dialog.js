@@ -53,10 +53,10 @@ function footnote(plan, busy) {
 /** @param {{action: Action, close: () => void}} props */
 export function ActionForm({ action, close }) {
   const [instances, setInstances] = useState(String(action.instances ?? 0));
-  const [force, setForce] = useState(false);
+  const [checked, setChecked] = useState(false);
   const [round, setRound] = useState(0);
   const [attempt, setAttempt] = useState(/** @type {Result<string> & {busy?: boolean}} */ ({}));
-  const choices = { instances: Math.trunc(Number(instances)), force };
+  const choices = { instances: Math.trunc(Number(instances)), checked };
   const plan = usePlan(action, choices, round);
   const hasNothingToConfirm = Boolean(plan.error) || (plan.data && !plan.data.run);
 
@@ -99,11 +99,11 @@ export function ActionForm({ action, close }) {
         <div class="stack plan" aria-live="polite">${loaded(plan, (data) => planView(data, action.title))}</div>
         ${plan.error && h(Remedies, { action })}
         ${
-          action.forceLabel &&
+          action.checkbox &&
           html`
             <label class="checkbox small">
-              <input type="checkbox" checked=${force} disabled=${attempt.busy} onChange=${() => setForce(!force)} />
-              ${action.forceLabel}
+              <input type="checkbox" checked=${checked} disabled=${attempt.busy} onChange=${() => setChecked(!checked)} />
+              ${action.checkbox}
             </label>
           `
         }

@@ -65,9 +65,10 @@ export const takeOver = (system, services, hint, generation = 0) => ({
   system,
   dangerous: true,
   endsOutage: generation === 0,
-  forceLabel: "The old machine is switched off, so do not wait for its services to stop",
-  command: ({ force }) => (force ? hint.replaceAll("--take-over", "--take-over --force") : hint),
-  plan: ({ force }) => planTakeOver(services.map((service) => ({ system, service, generation, take_over: true, force }))),
+  checkbox: "The old machine is switched off, so do not wait for its services to stop",
+  command: ({ checked }) => (checked ? hint.replaceAll("--take-over", "--take-over --force") : hint),
+  plan: ({ checked: force }) =>
+    planTakeOver(services.map((service) => ({ system, service, generation, take_over: true, force }))),
 });
 
 /** @param {string} system @param {string} service @param {number} generation of the snapshot; 0 is the best copy */

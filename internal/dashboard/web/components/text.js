@@ -41,8 +41,8 @@ export const serviceName = ({ system, service }, tab = "") => html`
 /** What follows the name of an instance with per_node. @param {number | undefined} index */
 export const indexMark = (index) => index !== undefined && muted(`[${index}]`);
 
-/** @param {{text: string}} props */
-function CopyButton({ text }) {
+/** @param {{text: string, name?: string}} props name stands for a long text in the tooltip */
+function CopyButton({ text, name = text }) {
   const [copied, setCopied] = useState(false);
   async function copy() {
     try {
@@ -54,11 +54,14 @@ function CopyButton({ text }) {
     }
   }
   return html`
-    <button type="button" class="icon-button" title=${copied ? "Copied" : `Copy ${text}`} onClick=${copy}>
+    <button type="button" class="icon-button" title=${copied ? "Copied" : `Copy ${name}`} onClick=${copy}>
       ${icon(copied ? "check" : "copy")}
     </button>
   `;
 }
+
+/** @param {string} text @param {string} name */
+export const copyButton = (text, name) => h(CopyButton, { text, name });
 
 /** @param {string} text */
 export const copyable = (text) => html`<code>${text}</code>${h(CopyButton, { text })}`;

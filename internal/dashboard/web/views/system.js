@@ -12,14 +12,26 @@ import { h } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
 import { Dependencies } from "./dependencies.js";
+import { Files } from "./files.js";
 import { History, LatestChange } from "./history.js";
+import { Images } from "./images.js";
 import { Ingress } from "./ingress.js";
 import { Machines } from "./machines.js";
 import { Services } from "./services.js";
 
 const FIRST_URLS = 3;
-const TABS = { "": "Dependencies", machines: "Machines", services: "Services", ingress: "Ingress", history: "History" };
-const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, ingress: Ingress, history: History }));
+const TABS = {
+  "": "Dependencies",
+  machines: "Machines",
+  services: "Services",
+  images: "Images",
+  ingress: "Ingress",
+  files: "Files",
+  history: "History",
+};
+const VIEWS = new Map(
+  Object.entries({ machines: Machines, services: Services, images: Images, ingress: Ingress, files: Files, history: History }),
+);
 
 /** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
 function page(status, problems, tab) {
