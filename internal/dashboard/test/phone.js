@@ -47,7 +47,9 @@ await step("visitors see the maintenance page until it is ended", async () => {
 
 await step("a service is stopped and started", async () => {
   await visit("/systems/shop/services/web");
-  await see("web", "h1");
+  await see("1 of 1 ready · container", ".page-header");
+  await see("port 80", ".address");
+  await see("volume uploads", ".neighbours");
   await inspect("service");
   await act("Stop", /Stopweb/, "was accepted");
   await see("Stopped", ".page-header .badge");
@@ -164,8 +166,8 @@ await step("a deployer takes over from the overview, and the site answers again 
   await signIn("deployer");
   await act(
     "Take over",
-    /volume-orders from snapshot.*old[^]*volume-uploads from snapshot/,
-    "Took over volume-orders and volume-uploads",
+    /volume orders from snapshot.*old[^]*volume uploads from snapshot/,
+    "Took over volume orders and volume uploads",
   );
   await cluster("site-answers");
   await gone("", ".outage");

@@ -1,6 +1,7 @@
 // The changes that the dashboard can make. An action yields a plan, and only that plan can be carried out.
 import { perform, post } from "../lib/api.js";
 import { bytes, command } from "../lib/format.js";
+import { serviceLabel } from "../lib/labels.js";
 import { serviceLink } from "../lib/router.js";
 
 /** @typedef {{instances: number, checked: boolean}} Choices what the user has entered in the dialog */
@@ -37,7 +38,7 @@ async function generation(request, summary) {
 /** @param {string} system @param {string} service @returns {Action} */
 export const restart = (system, service) => ({
   verb: "Restart",
-  title: `Restart ${service}`,
+  title: `Restart ${serviceLabel(system, service)}`,
   icon: "rotate-cw",
   role: "deployer",
   system,
@@ -52,7 +53,7 @@ export const restart = (system, service) => ({
 /** @param {string} system @param {string} service @returns {Action} */
 export const start = (system, service) => ({
   verb: "Start",
-  title: `Start ${service}`,
+  title: `Start ${serviceLabel(system, service)}`,
   icon: "play",
   role: "deployer",
   system,
@@ -63,7 +64,7 @@ export const start = (system, service) => ({
 /** @param {string} system @param {string} service @returns {Action} */
 export const stop = (system, service) => ({
   verb: "Stop",
-  title: `Stop ${service}`,
+  title: `Stop ${serviceLabel(system, service)}`,
   icon: "power",
   role: "deployer",
   system,
@@ -180,7 +181,7 @@ export const drain = (node, undo) => ({
 /** @param {string} system @param {string} service @returns {Action} */
 export const snapshot = (system, service) => ({
   verb: "Snapshot",
-  title: `Take a snapshot of ${service}`,
+  title: `Take a snapshot of ${serviceLabel(system, service)}`,
   icon: "camera",
   role: "deployer",
   system,
@@ -190,8 +191,8 @@ export const snapshot = (system, service) => ({
     async run() {
       const taken = await perform("/v1/snapshots", { system, service });
       const news = taken.new
-        ? `Took snapshot ${taken.generation} of ${service}, ${bytes(taken.size)}.`
-        : `${service} has not changed since snapshot ${taken.generation}.`;
+        ? `Took snapshot ${taken.generation} of ${serviceLabel(system, service)}, ${bytes(taken.size)}.`
+        : `${serviceLabel(system, service)} has not changed since snapshot ${taken.generation}.`;
       return news + remark("Left out", taken.left_out?.join(", "));
     },
   }),
@@ -200,7 +201,7 @@ export const snapshot = (system, service) => ({
 /** @param {Api["Snapshot"]} from @returns {Action} */
 export const restore = ({ system, service, generation }) => ({
   verb: "Restore",
-  title: `Replace the data of ${service}`,
+  title: `Replace the data of ${serviceLabel(system, service)}`,
   icon: "undo-2",
   role: "deployer",
   system,
@@ -211,7 +212,7 @@ export const restore = ({ system, service, generation }) => ({
     async run() {
       const { safety, set_aside, omitted } = await perform("/v1/restore", { system, service, generation });
       return (
-        `Restored ${service} from snapshot ${generation}.` +
+        `Restored ${serviceLabel(system, service)} from snapshot ${generation}.` +
         remark("Snapshot of the replaced data", safety) +
         remark("Set aside", set_aside) +
         remark("Omitted", omitted)

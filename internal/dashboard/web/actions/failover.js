@@ -1,6 +1,7 @@
 // The actions that let data continue on another node.
 import { perform, performAll, post } from "../lib/api.js";
 import { command, duration, listed } from "../lib/format.js";
+import { serviceLabel } from "../lib/labels.js";
 import { now } from "../lib/live.js";
 
 /** @import { Action, Proposal } from "./actions.js" */
@@ -17,18 +18,22 @@ function sourceOfData({ summary, at }) {
  * The volumes of one mirror share a promotion, which must be requested only once.
  * @param {PlannedRestore[]} restores
  */
-const withoutRepeats = (restores) => [...new Map(restores.map((each) => [each.plan.summary, each])).values()];
+function withoutRepeats(restores) {
+  /** @param {PlannedRestore} restore */
+  const identity = ({ request, plan }) => (plan.promotion ? plan.summary : request.service);
+  return [...new Map(restores.map((restore) => [identity(restore), restore])).values()];
+}
 
-/** @param {Api["Restored"][]} results */
-function takeOverReport(results) {
+/** @param {string} system @param {Api["Restored"][]} results */
+function takeOverReport(system, results) {
   const unreachable = [...new Set(results.flatMap(({ may_run_on }) => may_run_on ?? []))];
   const caution =
     unreachable.length > 0 ? ` Switch ${listed(unreachable)} off if you can: the services may still run there.` : "";
-  return `Took over ${listed(results.map(({ service }) => service))}. The services are starting on another node.${caution}`;
+  return `Took over ${listed(results.map(({ service }) => serviceLabel(system, service)))}. The services are starting on another node.${caution}`;
 }
 
-/** @param {RequestBody<"/v1/restore">[]} requests @returns {Promise<Proposal>} */
-async function planTakeOver(requests) {
+/** @param {string} system @param {RequestBody<"/v1/restore">[]} requests @returns {Promise<Proposal>} */
+async function planTakeOver(system, requests) {
   const restores = withoutRepeats(
     await Promise.all(requests.map(async (request) => ({ request, plan: await post("/v1/restore/plan", request) }))),
   );
@@ -39,7 +44,7 @@ async function planTakeOver(requests) {
       ...request,
       planned: { generation: plan.generation, promotion: plan.promotion },
     }));
-    return takeOverReport(await performAll("/v1/restore", bodies));
+    return takeOverReport(system, await performAll("/v1/restore", bodies));
   }
   return {
     summary: plans.map(sourceOfData).join("\n"),
@@ -59,7 +64,7 @@ async function planTakeOver(requests) {
  */
 export const takeOver = (system, services, hint, generation = 0) => ({
   verb: "Take over",
-  title: `Take over ${listed(services)}`,
+  title: `Take over ${listed(services.map((service) => serviceLabel(system, service)))}`,
   icon: "arrow-right",
   role: "deployer",
   system,
@@ -68,7 +73,10 @@ export const takeOver = (system, services, hint, generation = 0) => ({
   checkbox: "The old machine is switched off, so do not wait for its services to stop",
   command: ({ checked }) => (checked ? hint.replaceAll("--take-over", "--take-over --force") : hint),
   plan: ({ checked: force }) =>
-    planTakeOver(services.map((service) => ({ system, service, generation, take_over: true, force }))),
+    planTakeOver(
+      system,
+      services.map((service) => ({ system, service, generation, take_over: true, force })),
+    ),
 });
 
 /** @param {string} system @param {string} service @param {number} generation of the snapshot; 0 is the best copy */

@@ -18,13 +18,13 @@ const ACTIONS = {
 };
 
 /** @param {Api["Change"]} change */
-function changeRow({ action, service, index, node, from, reasons, pause }) {
+function changeRow({ action, service, label: shownAs = service, index, node, from, reasons, pause }) {
   const [tone, shape] = ACTIONS[action] ?? ["busy", "rotate-cw"];
   return html`
     <li>
       <span class="badge" data-tone=${tone}>${icon(shape)}${label(action)}</span>
       <span>
-        <strong>${service}${indexMark(index)}</strong>
+        <strong>${shownAs}${indexMark(index)}</strong>
         ${node && muted(from ? ` from ${from} to ${node}` : ` on ${node}`)}
       </span>
       <span class="muted">${[...reasons, pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>
@@ -47,7 +47,9 @@ export const changesOf = (plan) =>
 /** @param {Api["Plan"][]} plans @param {string[]} warnings besides those of the plans */
 export function planDetails(plans, warnings = []) {
   const changes = plans.flatMap((plan) =>
-    changesOf(plan).map((change) => (plans.length > 1 ? { ...change, service: `${plan.system} / ${change.service}` } : change)),
+    changesOf(plan).map((change) =>
+      plans.length > 1 ? { ...change, label: `${plan.system} / ${change.label ?? change.service}` } : change,
+    ),
   );
   const all = new Set([...warnings, ...plans.flatMap((plan) => plan.warnings ?? [])]);
   all.delete(plans[0]?.quorum?.message ?? "");
@@ -58,6 +60,6 @@ export function planDetails(plans, warnings = []) {
         bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`)),
       ),
     changeList(changes),
-    plans.map((plan) => failureCost(plan.failure_cost, plans.length > 1 ? plan.system : "")),
+    plans.map((plan) => !plan.same_failure_cost && failureCost(plan.failure_cost, plans.length > 1 ? plan.system : "")),
   ];
 }

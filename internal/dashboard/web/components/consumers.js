@@ -1,6 +1,7 @@
 // Who has used a node, and how fast published services have answered.
 import { bytes, dayAndMinute, label, NONE, number, percent, seconds } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { serviceLink } from "../lib/router.js";
 import { table } from "./lists.js";
 import { link } from "./text.js";
@@ -13,7 +14,10 @@ const UNNAMED = { service: "Other services", isonomia: "Isonomia", other: "Rest 
 /** @param {{work?: string, system?: string, service?: string}} consumer */
 function name({ work = "service", system = "", service }) {
   if (!service) return UNNAMED[work] ?? label(work);
-  return link(serviceLink(system, service), `${work === "service" ? "" : `${label(work)} of `}${system}/${service}`);
+  return link(
+    serviceLink(system, service),
+    `${work === "service" ? "" : `${label(work)} of `}${system}/${serviceLabel(system, service)}`,
+  );
 }
 
 /** @param {number | undefined} value @param {(n: number) => string} format @param {string} [at] */

@@ -1,5 +1,6 @@
 // A deployment, while it runs and afterwards.
 import { html } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { serviceLink } from "../lib/router.js";
 import { bounded } from "./lists.js";
 import { widthOf } from "./meter.js";
@@ -49,7 +50,7 @@ export function deployment({ condition, system, generation, why, instances, prog
       ${tag(phase)}
       <span>
         ${old.has(`${service} ${node} ${phase}`) && muted("old ")}
-        <a class="strong" href=${serviceLink(system, service)}>${service}</a>
+        <a class="strong" href=${serviceLink(system, service)}>${serviceLabel(system, service)}</a>
         ${muted(` on ${node}`)}
       </span>
       ${muted(reason)}

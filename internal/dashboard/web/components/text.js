@@ -1,6 +1,7 @@
 // Values in running text: times, links, commands and output.
 import { moment, NONE, plain, relative } from "../lib/format.js";
 import { h, html, useState } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { now } from "../lib/live.js";
 import { nodeLink, serviceLink } from "../lib/router.js";
 import { useStore } from "../lib/store.js";
@@ -35,7 +36,7 @@ export const nodeName = (node) => html`<a class="strong" href=${nodeLink(node)}>
 
 /** @param {{system: string, service: string}} of */
 export const serviceName = ({ system, service }, tab = "") => html`
-  <a class="strong" href=${serviceLink(system, service, tab)}>${muted(`${system} / `)}${service}</a>
+  <a class="strong" href=${serviceLink(system, service, tab)}>${muted(`${system} / `)}${serviceLabel(system, service)}</a>
 `;
 
 /** What follows the name of an instance with per_node. @param {number | undefined} index */

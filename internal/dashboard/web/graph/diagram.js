@@ -42,7 +42,7 @@ function boxContent({ name, services }, state) {
   return html`
     <span class="row">
       ${only ? typeIcon(only.type) : icon("boxes")}
-      <strong class="grow clip">${only?.name ?? name}</strong>
+      <strong class="grow clip">${only?.label ?? only?.name ?? name}</strong>
       ${sign(state?.condition ?? "unknown")}
     </span>
     <span class="row muted">
@@ -56,7 +56,9 @@ function boxContent({ name, services }, state) {
 export function Diagram({ boxes, links, status, foldLink }) {
   const [ref, room] = useWidth();
   const [pointed, point] = useState(-1);
-  const longestName = Math.max(...boxes.map(({ name }) => name.length));
+  const longestName = Math.max(
+    ...boxes.map(({ name, services }) => ((services.length === 1 && services[0]?.label) || name).length),
+  );
   const shape = { boxes: boxes.length, longestName, links, upright: innerWidth < UPRIGHT_BELOW };
   const { data: layout, error } = useAnswer(() => layOut(shape), JSON.stringify(shape)); // so not when only phases change
   const states = new Map(status.services.map((service) => [service.name, service]));

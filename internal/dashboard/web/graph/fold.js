@@ -13,7 +13,11 @@ const MAX_FOLDS = 12;
 function divide(services) {
   if (services.length <= MAX_BOXES) return services.map((service) => ({ name: service.name, services: [service] }));
   /** @type {((service: Api["GraphService"]) => string)[]} */
-  const criteria = [({ group }) => group?.split("/")[0] ?? "no group", ({ group }) => group ?? "no group", ({ type }) => type];
+  const criteria = [
+    ({ group }) => group?.split("/")[0] ?? "no group",
+    ({ group }) => group ?? "no group",
+    ({ type, shown_type }) => shown_type ?? type,
+  ];
   for (const criterion of criteria) {
     const folds = Map.groupBy(services, criterion);
     if (folds.size > 1 && folds.size <= MAX_BOXES) return [...folds].map(([name, members]) => ({ name, services: members }));

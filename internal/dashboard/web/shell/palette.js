@@ -3,6 +3,7 @@ import { icon } from "../components/icon.js";
 import { sign } from "../components/status.js";
 import { matches } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { useQuery } from "../lib/query.js";
 import { nodeLink, serviceLink, systemLink } from "../lib/router.js";
 import { PAGES } from "./pages.js";
@@ -17,7 +18,9 @@ function* targets(systems, members) {
   for (const page of PAGES) yield [page.name, "Page", page.icon, `#/${page.path}`];
   for (const { name, status } of members) yield [name, "Node", "server", nodeLink(name), status];
   for (const { system, services } of systems) {
-    for (const { name, condition } of services) yield [name, `Service in ${system}`, "box", serviceLink(system, name), condition];
+    for (const { name, condition } of services) {
+      yield [serviceLabel(system, name), `Service in ${system}`, "box", serviceLink(system, name), condition];
+    }
     for (const { name } of services) yield [name, `Logs in ${system}`, "scroll-text", serviceLink(system, name, "logs")];
   }
 }

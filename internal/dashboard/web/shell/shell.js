@@ -6,6 +6,7 @@ import { notice } from "../components/status.js";
 import { time } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { h, html, useEffect, useLayoutEffect, useState } from "../lib/html.js";
+import { rememberLabels } from "../lib/labels.js";
 import { connect, connection } from "../lib/live.js";
 import { settle, useQuery } from "../lib/query.js";
 import { route } from "../lib/router.js";
@@ -64,6 +65,7 @@ function useDeferred(wanted) {
 export function Shell() {
   const { path } = useStore(route);
   const overview = useQuery("/v1/systems");
+  rememberLabels(overview.data?.systems ?? []);
   const deferred = useDeferred(path !== "/" || Boolean(overview.data));
   const { ActionForm, Palette } = deferred.data ?? {};
   const action = useStore(pending);
@@ -90,7 +92,7 @@ export function Shell() {
     h(Dialog, {
       label: action.title,
       onClose: () => pending.set(null),
-      draw: (close) => h(ActionForm, { key: action.title, action, close }),
+      draw: (close) => h(ActionForm, { key: action, action, close }),
     });
   return html`
     <div class="shell ${stale && "stale"}">

@@ -24,7 +24,7 @@ export function Dependencies({ status }) {
   /** @param {string[]} folds */
   const linkTo = (folds) => withParams(systemLink(status.system), { q, open: folds.join("|") });
   return loaded(useQuery("/v1/graph", { system: status.system }), (graph) => {
-    const services = neighbourhood(graph, ({ name, group }) => matches(q, name, group));
+    const services = neighbourhood(graph, (service) => matches(q, service.name, service.label, service.group));
     const { boxes, links } = fold(services, graph.edges, opened);
     const picture =
       boxes.length > 0

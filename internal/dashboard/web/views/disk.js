@@ -12,7 +12,7 @@ import { useAnswer, useQuery } from "../lib/query.js";
 function shares(disk) {
   if (disk.error) return muted(disk.error);
   const rows = [
-    ...disk.services.map((each) => ({ what: `Data of ${each.system}/${each.service}`, size: each.bytes })),
+    ...disk.services.map((each) => ({ what: `Data of ${each.system}/${each.label ?? each.service}`, size: each.bytes })),
     { what: "Snapshots, packages and images", size: disk.store },
     { what: "Unpacked packages and images", size: disk.unpacked },
     { what: "Logs", size: disk.logs },

@@ -17,7 +17,8 @@ const shownOutcome = (entry) => (entry.continued ? "settled" : entry.outcome);
 
 /** @param {Api["HistoryEntry"]} entry @param {Api["Status"]} status @param {boolean} alone */
 function generationCard(entry, { system, generation: newest }, alone) {
-  const { generation, kind, at, by, why, outcome, diff, failure } = entry;
+  const { generation, kind, at, by, outcome, diff, failure } = entry;
+  const why = entry.shown_why ?? entry.why;
   const href = withParams(systemLink(system, "history"), { generation });
   const changes = diff?.changes.slice(0, alone ? undefined : 5) ?? [];
   const omitted = (diff?.changes.length ?? 0) + (diff?.omitted ?? 0) - changes.length;

@@ -30,9 +30,9 @@ function destination(system, { backends, redirect, upstream, files }) {
   if (upstream) return `${upstream}, outside the system`;
   if (backends.length === 0) return status("down", "an undeployed service");
   return backends.map(
-    ({ service, port, share, upstreams }) => html`
+    ({ service, port, container_port, share, upstreams }) => html`
       <div class="row wrap">
-        ${link(serviceLink(system, service), files ? `files of ${files}` : `${service}:${port}`)}
+        ${link(serviceLink(system, service), files ? `files of ${files}` : `${service}:${container_port ?? port}`)}
         ${share < 1 && percent(share)}
         ${upstreams.length > 0 ? muted(`on ${upstreams.join(", ")}`) : status("down", "no instance is up")}
       </div>

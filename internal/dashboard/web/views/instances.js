@@ -8,13 +8,16 @@ import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
 
 /** @param {Api["Instance"]} instance */
-function addresses({ service, address, ports, sockets, closed_ports, also_on }) {
+function addresses({ service, address, ports, sockets, closed_ports, also_on, container_ports }) {
   const host = address.includes(":") ? `[${address}]` : address;
   return Object.entries(ports ?? {}).map(([name, port]) => {
     const closed = closed_ports?.[name];
     const at = closed ? `${service}:${closed}` : (sockets?.[name] ?? `${host}:${port}`);
     const relays = also_on?.[name];
-    const about = [name, closed && "cluster only", relays && `also on ${relays.join(", ")}`].filter(Boolean).join(", ");
+    const inContainer = container_ports?.[name];
+    const about = [inContainer ? `port ${inContainer}` : name, closed && "cluster only", relays && `also on ${relays.join(", ")}`]
+      .filter(Boolean)
+      .join(", ");
     return html`<div class="row address">${muted(about)}${copyable(at)}</div>`;
   });
 }

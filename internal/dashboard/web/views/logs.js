@@ -56,7 +56,11 @@ export function Logs({ system, service, instances }) {
   const [until, setUntil] = useParam("until");
   const grep = search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const nodes = [...new Set([...instances.map((instance) => instance.node), node])].filter(Boolean).sort();
-  const log = useTail("/v1/logs", { system, service, node, grep, until, tail: MAX_LINES, follow: Number(!until) }, nodes.join());
+  const log = useTail(
+    "/v1/logs",
+    { system, service, node, grep, until, brief: 1, tail: MAX_LINES, follow: Number(!until) },
+    nodes.join(),
+  );
   const toggle = () => setUntil(until ? "" : new Date(now.value + 1000).toISOString());
   /** @param {Typing} event */
   const choose = (event) => setNode(event.currentTarget.value);

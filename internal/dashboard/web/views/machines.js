@@ -8,6 +8,7 @@ import { indexMark, muted, nodeName } from "../components/text.js";
 import { forecast, useWhatIf } from "../components/whatif.js";
 import { label } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
 
@@ -23,10 +24,10 @@ function fate(change, gone, bySnapshot = false) {
 }
 
 /** @param {Api["Change"]} change */
-const newcomer = ({ service, index, from }) => html`
+const newcomer = ({ service, label: shownAs = service, index, from }) => html`
   <div class="resident newcomer row" data-tone="busy">
     ${icon("arrow-right")}
-    <strong class="grow clip">${service}${indexMark(index)}</strong>
+    <strong class="grow clip">${shownAs}${indexMark(index)}</strong>
     ${from ? `From ${from}` : "Would start"}
   </div>
 `;
@@ -48,7 +49,8 @@ export function Machines({ status }) {
   const plans = whatIf.data?.filter(({ system }) => system === status.system) ?? [];
   const changes = plans.flatMap(changesOf);
   const instances = Map.groupBy(urgentFirst(status.instances), ({ node }) => node);
-  const edges = Map.groupBy(useQuery("/v1/graph", { system: status.system }).data?.edges ?? [], ({ from }) => from);
+  const graph = useQuery("/v1/graph", { system: status.system }).data;
+  const edges = Map.groupBy(graph?.edges ?? [], ({ from }) => from);
   const [needed, setNeeded] = useState(/** @type {string[]} */ ([]));
 
   /** @param {Api["Instance"]} instance */
@@ -57,6 +59,8 @@ export function Machines({ status }) {
     const bySnapshot = managed && !replicated;
     const [verdict, text] = (whatIf.data && fate(change, away.includes(node), bySnapshot)) ?? [condition, label(shown_phase)];
     const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
+    const described = graph?.services.find(({ name }) => name === service);
+    const kind = described?.shown_type ?? container;
     const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
     return html`
       <a
@@ -71,8 +75,8 @@ export function Machines({ status }) {
       >
         ${sign(verdict, "")}
         <div class="grow clip">
-          <strong>${service}${indexMark(index)}</strong>
-          <p class="muted clip">${needs.length > 0 ? `needs ${needs.join(", ")}` : container}</p>
+          <strong>${serviceLabel(system, service)}${indexMark(index)}</strong>
+          <p class="muted clip">${needs.length > 0 ? `needs ${needs.map((name) => serviceLabel(system, name)).join(", ")}` : kind}</p>
         </div>
         ${muted(text)}
       </a>

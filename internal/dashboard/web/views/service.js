@@ -9,6 +9,7 @@ import { remedyList } from "../components/remedies.js";
 import { badge, sign } from "../components/status.js";
 import { dotted, muted, nodeName, output } from "../components/text.js";
 import { h, html } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, systemLink } from "../lib/router.js";
 import { EventTable } from "./events.js";
@@ -25,7 +26,7 @@ function neighbours(names, { system, services }) {
   /** @param {string} name */
   const chip = (name) => html`
     <a class="status strong" href=${serviceLink(system, name)}>
-      ${sign(services.find((each) => each.name === name)?.condition ?? "unknown")}${name}
+      ${sign(services.find((each) => each.name === name)?.condition ?? "unknown")}${serviceLabel(system, name)}
     </a>
   `;
   return (
@@ -35,13 +36,13 @@ function neighbours(names, { system, services }) {
 }
 
 /** @param {Api["GraphService"]} described @param {Api["GraphEdge"][]} edges @param {Api["Status"]} status */
-function description({ name, type, group, attributes, instances }, edges, status) {
+function description({ name, type, shown_type, group, attributes, instances }, edges, status) {
   const needs = edges.filter(({ from }) => from === name).map(({ to }) => to);
   const neededBy = edges.filter(({ to }) => to === name).map(({ from }) => from);
   /** @type {[string, Markup][]} */
   const others = attributes.map((attribute) => [attribute.name, attribute.value]);
   const model = facts([
-    ["Type", type],
+    ["Type", shown_type ?? type],
     ["Group", group],
     ["Needs", neighbours(needs, status)],
     ["Needed by", neighbours(neededBy, status)],
@@ -133,12 +134,12 @@ export function Service({ overview, system, service, tab }) {
 
   return [
     h(PageHeader, {
-      title: service,
+      title: serviceLabel(system, service),
       parents: [[system, systemLink(system)]],
       badge: state && badge(state.condition),
       about: dotted(
         state && `${state.ready} of ${state.wanted} ready`,
-        described?.description ?? described?.type,
+        described?.description ?? described?.shown_type ?? described?.type,
         run && lastRun(run),
       ),
       actions: actions.length > 0 && actions.map((action) => actionButton(action)),

@@ -6,6 +6,7 @@ import { status as statusText, urgentFirst } from "../components/status.js";
 import { muted } from "../components/text.js";
 import { bytes, matches, NONE, percent } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
+import { serviceLabel } from "../lib/labels.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
 
@@ -30,10 +31,12 @@ export function Services({ status: { system, services, instances, replicas = [] 
       .filter(({ service }) => service === name)
       .map(({ node, status }) => html`<p class="muted note">replica on ${node}: ${status}</p>`);
   const rows = urgentFirst(
-    services.filter(({ name, condition, shown_phase }) => matches(search, name, condition, shown_phase, nodes(name))),
+    services.filter(({ name, condition, shown_phase }) =>
+      matches(search, name, serviceLabel(system, name), condition, shown_phase, nodes(name)),
+    ),
   );
   const content = table(rows, [
-    ["Service", ({ name }) => html`<a class="strong" href=${serviceLink(system, name)}>${name}</a>`],
+    ["Service", ({ name }) => html`<a class="strong" href=${serviceLink(system, name)}>${serviceLabel(system, name)}</a>`],
     [
       "Status",
       ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`,

@@ -29,6 +29,7 @@ const TABS = {
   files: "Files",
   history: "History",
 };
+const TABS_OF_A_MODEL = Object.fromEntries(Object.entries(TABS).filter(([tab]) => tab !== "files"));
 const VIEWS = new Map(
   Object.entries({ machines: Machines, services: Services, images: Images, ingress: Ingress, files: Files, history: History }),
 );
@@ -53,7 +54,7 @@ function page(status, problems, tab) {
     h(PageHeader, { title: system, badge: badge(condition), about, actions }),
     remedyList([status]),
     closed.length > 0 && tab !== "ingress" && notice("warning", `Visitors of ${listed(closed)} see the maintenance page.`),
-    tabs(TABS, tab, (name) => systemLink(system, name)),
+    tabs(status.compose ? TABS : TABS_OF_A_MODEL, tab, (name) => systemLink(system, name)),
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
     tab !== "history" && [deployment(status), problemList(problems)],
