@@ -47,6 +47,9 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 	}
 	op.waitFlags(cmd)
 	dryRunFlag(cmd, &op.dryRun)
+	if op.kind == stopKind || op.kind == restartKind {
+		op.stopTimeoutFlag(cmd)
+	}
 	return cmd
 }
 

@@ -113,3 +113,15 @@ func (f outputFormat) check() error {
 	}
 	return usagef(hint, "--format cannot be %q", f)
 }
+
+// stopTimeoutFlag accepts Docker's -t, which scripts often have.
+func (c *console) stopTimeoutFlag(cmd *cobra.Command) {
+	const name = "stop-timeout"
+	cmd.Flags().UintP(name, "t", 0, "has no effect")
+	_ = cmd.Flags().MarkHidden(name)
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
+		if cmd.Flags().Changed(name) {
+			c.note("-t has no effect: each service gets its stop_grace_period")
+		}
+	}
+}

@@ -42,6 +42,7 @@ func newDownCommand(c *console) *cobra.Command {
 	dryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data of the volumes")
 	acceptFlags(cmd, "remove-orphans")
+	c.stopTimeoutFlag(cmd)
 	return cmd
 }
 

@@ -45,6 +45,7 @@ func newUpCommand(c *console) *cobra.Command {
 	dryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().BoolP("detach", "d", false, "has no effect: the services always run in the background")
 	cmd.Flags().UintVar(&waitSeconds, "wait-timeout", 0, "stop waiting after this many `SECONDS`; the deployment goes on")
+	c.stopTimeoutFlag(cmd)
 	acceptFlags(cmd, "wait", "quiet-pull", "quiet-build", "no-color")
 	return cmd
 }

@@ -287,3 +287,25 @@ func TestUpLooksUpOnlyNewNames(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestStoredProjectAppliesNoChangeThatWasLeftOut(t *testing.T) {
+	t.Parallel()
+	p := load(t, "services: {web: {image: web, environment: [MODE]}, cron: {image: cron, environment: [MODE]}, mail: {image: mail, environment: [API_TOKEN]}, "+
+		"debug: {image: debug, profiles: [debug]}}", files{".env": "MODE=old\nAPI_TOKEN=old"})
+	d := deploy(t, Load(t.Context(), Options{Dir: p.Dir, Profiles: []string{"debug"}}).Translate(nil))
+	up := func(p *Project, services ...string) *Model {
+		p.Selection = Selection{Services: services, KeepsOthers: true, KeepsOrphans: true}
+		return p.Translate(nil)
+	}
+	if m := up(reload(t, p, d), "web"); string(m.Source.Files[ModelFile]) != d.Model {
+		t.Errorf("without an edit, the model became\n%s", m.Source.Files[ModelFile])
+	}
+	write(t, p, ".env", "MODE=new\nAPI_TOKEN=new")
+	partial := deploy(t, up(reload(t, p, d), "web"))
+	partial.Secret = d.Secret
+	m := up(LoadStored(t.Context(), Options{Deployed: partial}))
+	if has(t, m); string(m.Source.Files[ModelFile]) != partial.Model || m.Secrets["API_TOKEN"] != "old" || m.KeptPackages["mail"] != nil {
+		t.Errorf("the stored project gives\n%s%q", m.Source.Files[ModelFile], m.Secrets)
+	}
+	has(t, up(LoadStored(t.Context(), Options{Deployed: partial}), "cron"), `!"old"`)
+}

@@ -36,8 +36,12 @@ type inputs struct {
 	Paths     map[string]storedPath `json:"paths,omitempty"`
 	Builds    map[string]string     `json:"builds,omitempty"` // the tags of built images, by the service's name in the model
 	Passwords []storedPassword      `json:"passwords,omitempty"`
+	// Unapplied names the containers whose changes in the files were left out, because the deployment named other services.
+	Unapplied []string `json:"unapplied,omitempty"`
 	// Warnings has the warningID of each warning about the files that the deploying person has seen.
 	Warnings []string `json:"warnings,omitempty"`
+
+	usedSecrets map[string]bool // by the model, while it is stored
 }
 
 // storedValue is a text in which each password is its index in inputs.Passwords, between two NUL characters.
@@ -125,11 +129,12 @@ func (m *Model) Stored() *api.Project {
 
 func (m *Model) inputs() *inputs {
 	p := m.project
-	in := &inputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Paths: map[string]storedPath{}}
+	in := &inputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
 	home, _ := os.UserHomeDir() // without one, the loader has expanded no ~ either
 	if in.Home = filepath.ToSlash(home); p.fromCluster {
 		in.Dir, in.Home = p.deployed.Dir, p.deployed.Home
 	}
+	in.usedSecrets = secretsIn(string(m.Source.Files[ModelFile]))
 	used := p.usedVariables()
 	in.Shell = m.storeValues(in, p.shell, used)
 	for _, file := range slices.Concat(p.readEnvs, p.includedEnvs()) {
@@ -207,7 +212,7 @@ func (m *Model) storeValue(in *inputs, text string) storedValue {
 	return storedValue(v.token.ReplaceAllStringFunc(text, func(token string) string {
 		pw := v.lookUp(token)
 		stored := storedPassword{Scope: pw.scope, Name: pw.name, Value: []byte(pw.value)}
-		if secret := m.secretNames[pw]; m.Secrets[secret] != "" {
+		if secret := m.secretNames[pw]; secret != "" && in.usedSecrets[secret] {
 			stored.Secret, stored.Value = secret, nil
 		}
 		in.Passwords = append(in.Passwords, stored)

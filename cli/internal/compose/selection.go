@@ -104,15 +104,39 @@ func (t *translator) applySelection() {
 	for _, b := range ingresses {
 		s.addNeeded(b)
 	}
-	var services []*modelBlock
-	for _, b := range slices.Concat(s.next.services, s.old.services) {
-		if chosen := s.chosen[b.name]; chosen != nil && !slices.Contains(services, chosen) {
-			services = append(services, chosen)
+	services := slices.Collect(maps.Values(s.chosen))
+	isAllNew := func(chosen, next []*modelBlock) bool {
+		return len(chosen) == len(next) && !slices.ContainsFunc(chosen, func(b *modelBlock) bool { return b.isDeployed })
+	}
+	if t.diagnostics.HasErrors() || isAllNew(services, s.next.services) && isAllNew(ingresses, s.next.ingresses) {
+		return
+	}
+	s.noteUnapplied()
+	s.write(slices.Concat(inOrder(services), inOrder(ingresses)))
+}
+
+// inOrder sorts blocks as a whole translation has them, so that the same services give the same text however they were deployed.
+func inOrder(blocks []*modelBlock) []*modelBlock {
+	rank := map[bool]int{true: 0, false: 1}
+	return slices.SortedFunc(slices.Values(blocks), func(a, b *modelBlock) int {
+		return cmp.Or(rank[a.isContainer]-rank[b.isContainer], strings.Compare(a.name, b.name))
+	})
+}
+
+// noteUnapplied finds the containers that the files describe otherwise than they will run.
+func (s *selector) noteUnapplied() {
+	for _, b := range s.next.services {
+		if chosen := s.chosen[b.name]; b.isContainer && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
+			s.unapplied = append(s.unapplied, b.name)
 		}
 	}
-	if !t.diagnostics.HasErrors() && !(slices.Equal(services, s.next.services) && slices.Equal(ingresses, s.next.ingresses)) {
-		s.write(slices.Concat(services, ingresses))
-	}
+}
+
+// isWithheld reports whether the stored files have changes of a container that their deployment has not applied. Somebody
+// without a checkout applies those only by naming the container.
+func (s *selector) isWithheld(name string) bool {
+	d := &s.project.deployed
+	return s.project.fromCluster && !d.Down && slices.Contains(d.Unapplied, name) && !s.isNamed(name)
 }
 
 // deployedBlocks returns the blocks of the services that run.
@@ -143,13 +167,20 @@ func (s *selector) chooseNamed() {
 		s.chosen[b.name] = b
 		for _, name := range b.needs {
 			needed := blockNamed(s.next.services, name)
-			if needed != nil && !(s.NoDeps && needed.isContainer && blockNamed(s.old.services, name) != nil) {
+			if needed == nil {
+				continue
+			}
+			if stays := needed.isContainer && (s.NoDeps || s.isWithheld(name)) && blockNamed(s.old.services, name) != nil; !stays {
 				take(needed)
 			}
 		}
 	}
 	for _, b := range s.next.services {
-		if len(s.Services) == 0 || b.isContainer && s.isNamed(b.name) {
+		switch {
+		case !b.isContainer || len(s.Services) > 0 && !s.isNamed(b.name):
+		case s.isWithheld(b.name):
+			s.add(config.SeverityWarning, config.Range{}, "To apply them, name the service.", "the stored files have changes of "+b.name+" that were not deployed, so it stays as it is")
+		default:
 			take(b)
 		}
 	}
@@ -246,10 +277,7 @@ func (s *selector) write(blocks []*modelBlock) {
 			fromFiles.WriteString(line + "\n")
 		}
 	}
-	usedSecrets := map[string]bool{}
-	for _, found := range anySecret().FindAllStringSubmatch(fromFiles.String(), -1) {
-		usedSecrets[found[1]] = true
-	}
+	usedSecrets := secretsIn(fromFiles.String())
 	isOther := func(name string) bool { return s.chosen[name] == nil || s.chosen[name].isDeployed }
 	maps.DeleteFunc(s.Secrets, func(name, _ string) bool { return !usedSecrets[name] })
 	maps.DeleteFunc(s.Data, func(name string, _ Data) bool { return isOther(name) })
@@ -273,3 +301,12 @@ func (s *selector) write(blocks []*modelBlock) {
 }
 
 var anySecret = pattern(`\bsecret\.([\w-]+)`)
+
+// secretsIn returns the set of secrets that a part of a model refers to.
+func secretsIn(text string) map[string]bool {
+	names := map[string]bool{}
+	for _, found := range anySecret().FindAllStringSubmatch(text, -1) {
+		names[found[1]] = true
+	}
+	return names
+}

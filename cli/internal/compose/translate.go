@@ -50,6 +50,7 @@ type Model struct {
 	paths       map[string]seenPath
 	builtTags   map[string]string
 	secretNames map[password]string
+	unapplied   []string
 	warnings    []string
 }
 
