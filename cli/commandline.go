@@ -3,13 +3,14 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
-// In exec and run, the flags after a command are that command's, as with Docker. Release da9688d took them as its own, so a
-// line that it accepted keeps its meaning.
+// In exec and run, the flags after a command are that command's, as with Docker. Release da9688d took them as its own, so its
+// long flags keep their meaning in a line that it accepted. Short flags are too often the command's own, as in mysqldump -uroot.
 
 // The annotations of such a command, and of its flags that are newer than that release.
 const (
@@ -17,7 +18,10 @@ const (
 	onlyBeforeCommand = "only-before-command"
 )
 
-const endOfFlags = "--"
+const (
+	endOfFlags = "--"
+	helpFlag   = "help"
+)
 
 // guardingFlags say where and whether a command runs. They are ours in any line.
 var guardingFlags = []string{"system", "context", "node", "index", "dry-run"}
@@ -33,18 +37,25 @@ func separateCommand(root *cobra.Command, args []string) (separated []string, no
 	if start < 0 {
 		return args, ""
 	}
-	ours, _, wasAccepted := takeFlags(cmd.Flags(), args[start:], func(f *pflag.Flag) bool { return f.Annotations[onlyBeforeCommand] == nil })
+	_, _, wasAccepted := takeFlags(cmd.Flags(), args[start:], func(f *pflag.Flag, words []string) bool {
+		return f.Annotations[onlyBeforeCommand] == nil && (f.Name != helpFlag || isLongFlag(words[0]))
+	})
+	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(guardingFlags, f.Name) }
+	if wasAccepted {
+		isOurs = func(_ *pflag.Flag, words []string) bool {
+			return isLongFlag(words[0]) || len(words[0]) == len("-u") && areAllFlags(cmd.Flags(), words)
+		}
+	}
+	ours, command, allOurs := takeFlags(cmd.Flags(), args[start:], isOurs)
 	separated = args
-	if !wasAccepted {
-		var command []string
-		ours, command, _ = takeFlags(cmd.Flags(), args[start:], func(f *pflag.Flag) bool { return slices.Contains(guardingFlags, f.Name) })
+	if !allOurs {
 		separated = slices.Concat(args[:start], ours, []string{endOfFlags}, command)
 	}
 	switch {
 	case len(ours) > 0:
 		taken, _ := flagsAt(cmd.Flags(), ours)
 		note = fmt.Sprintf("a flag after %s counts as --%s of isonomia. To pass it on, write -- before %[1]s", args[start], taken[0].Name)
-	case wasAccepted && slices.Contains(args[start:], endOfFlags):
+	case allOurs && slices.Contains(args[start:], endOfFlags):
 		note = fmt.Sprintf("%s does not get the -- after it, which ends the flags of isonomia. To pass it on, write -- before %[1]s too", args[start])
 	}
 	return separated, note
@@ -70,11 +81,12 @@ func commandStart(known *pflag.FlagSet, args []string) int {
 }
 
 // takeFlags takes the chosen flags out of args, with their values. all is false if another flag is left before --.
-func takeFlags(known *pflag.FlagSet, args []string, chosen func(*pflag.Flag) bool) (taken, rest []string, all bool) {
+// chosen gets the words from the flag to the end of the line.
+func takeFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
 	all = true
 	for len(args) > 0 && args[0] != endOfFlags {
 		flags, length := flagsAt(known, args)
-		if len(flags) > 0 && !slices.ContainsFunc(flags, func(f *pflag.Flag) bool { return !chosen(f) }) {
+		if len(flags) > 0 && !slices.ContainsFunc(flags, func(f *pflag.Flag) bool { return !chosen(f, args) }) {
 			taken = append(taken, args[:length]...)
 			args = args[length:]
 			continue
@@ -87,6 +99,14 @@ func takeFlags(known *pflag.FlagSet, args []string, chosen func(*pflag.Flag) boo
 }
 
 func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' }
+
+func isLongFlag(word string) bool { return strings.HasPrefix(word, "--") }
+
+// areAllFlags reports whether args has only known flags and their values.
+func areAllFlags(known *pflag.FlagSet, args []string) bool {
+	_, rest, _ := takeFlags(known, args, func(*pflag.Flag, []string) bool { return true })
+	return len(rest) == 0
+}
 
 // flagsAt returns the flags in the first of args, and how many words they take. It returns none if pflag would refuse the word.
 func flagsAt(known *pflag.FlagSet, args []string) (flags []*pflag.Flag, length int) {

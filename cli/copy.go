@@ -27,7 +27,7 @@ func newCopyCommand(c *console) *cobra.Command {
 			"service's working directory, or below ~, its home. The other side is a path on this machine, or - for a tar archive.\n\n" +
 			"If the destination is a directory, the source goes into it; DIR/. copies only the contents. Links in a directory are copied as\n" +
 			"links. Files are read and written as the service's user. What is outside its volumes and state is lost at its next start.",
-		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t",
+		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t\n  isonomia cp db.sql db:/tmp/",
 		Args:    between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			local, err := parseCopy(&req, args[0], args[1])

@@ -24,10 +24,16 @@ func newExecCommand(c *console) *cobra.Command {
 		Short: "Run a command with a service's user and environment",
 		Long: "Run a command on a node that runs the service, wherever that is: as its user, in its working directory, with its\n" +
 			"environment. Input, output and the exit code are passed on, and so is your terminal.\n\n" +
-			"Without a command you get a shell, or for a database its client: psql, mariadb, sqlite3 or redis-cli. Other tools\n" +
-			"find the database, too: pg_dump needs no arguments. No command runs as the machine's root, unless the node allows that.\n\n" +
+			"Without a command you get a shell. A service of a database type opens its client instead: psql, mariadb, sqlite3 or\n" +
+			"redis-cli, and its other tools need no login. For a database in an image, name the database's user, as with Docker.\n" +
+			"No command runs as the machine's root, unless the node allows that.\n\n" +
+			"Write the flags of isonomia before the command. With -- before the command, it gets every word that follows.\n" +
 			"If the service stops, the command is stopped, too.",
-		Example:           "  isonomia exec web\n  isonomia exec db pg_dump > db.sql\n  isonomia exec -w /data web@n2 ls -la\n  isonomia exec --user root web -- apk add curl",
+		Example: "  isonomia exec web\n" +
+			"  isonomia exec db pg_dumpall -U postgres > db.sql\n" +
+			"  isonomia exec db sh -c 'mariadb-dump -A -p\"$MARIADB_ROOT_PASSWORD\"' > db.sql\n" +
+			"  isonomia exec -w /data web@n2 ls -la\n" +
+			"  isonomia exec --user root web -- apk add curl",
 		Args:              between(1, -1),
 		ValidArgsFunction: oneArgument(completeServices(c)),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -30,9 +30,10 @@ func newPortForwardCommand(c *console) *cobra.Command {
 		Use:   "port-forward SERVICE[@NODE] [[LOCAL:]PORT...]",
 		Short: "Reach a service's ports from this machine",
 		Long: "Listen on this machine, and lead each connection to a TCP port of a service, also a closed one, until Ctrl-C. PORT is a name or\n" +
-			"a number; the default is all that the model declares. LOCAL is the number on this machine; :PORT takes any free one.\n\n" +
+			"a number; the default is all that the model declares, which in a Compose file are those under ports and expose. LOCAL is the\n" +
+			"number on this machine; :PORT takes any free one.\n\n" +
 			"When the service moves or fails over, open connections end. New ones wait, and reach it on its new node.",
-		Example:           "  isonomia port-forward db\n  isonomia port-forward db 15432:5432\n  isonomia port-forward web@n2 8080:http :admin",
+		Example:           "  isonomia port-forward db 5432\n  isonomia port-forward db 15432:5432\n  isonomia port-forward web@n2 8080:http :admin",
 		Args:              between(1, -1),
 		ValidArgsFunction: oneArgument(completeServices(c)),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -28,8 +28,9 @@ func newRunCommand(c *console) *cobra.Command {
 			"For another service, run a command in a fresh instance, even if the service is stopped or keeps crashing. That has the service's\n" +
 			"image, entry point, environment and data, but gets no clients. It has your input and terminal, and ends with this command.\n\n" +
 			"The program's exit code becomes that of this command.",
-		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01\n  isonomia run web -- ./manage.py createsuperuser",
-		Args:    between(1, -1),
+		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01\n  isonomia run web -- ./manage.py createsuperuser\n" +
+			"  isonomia run db psql -h db -U postgres",
+		Args: between(1, -1),
 	}, func(args []string) error {
 		op.req.Services, op.req.Args = args[:1], args[1:]
 		return nil
