@@ -102,6 +102,24 @@ func (s restoreSource) describe(system string) string {
 	return text
 }
 
+// warn shows what else comes along with the data of another system.
+func (s restoreSource) warn(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) error {
+	if s.system == "" {
+		return nil
+	}
+	for _, req := range wanted {
+		shown, err := client.PlanCopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromSystem: s.system})
+		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // an earlier release, or the copy reports it
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Fprint(c.talk(), renderWarnings(shown.Warnings, c.paint(), c.wrapWidth()))
+	}
+	return nil
+}
+
 // copy makes all copies before anything is restored, and returns the restores of those. Of several services, those that
 // did not exist in the source are skipped, and so are the databases of a server that it has.
 func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {

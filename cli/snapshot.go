@@ -211,8 +211,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"without a lease may still be running there, so switch that machine off if you can. For a PostgreSQL server or one of its\n" +
 			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION. Without SERVICE, all\n" +
 			"services whose data are on such nodes continue, from one moment.\n\n" +
-			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
-			"another system get the owners, roles and passwords of this one. The source does not change.\n\n" +
+			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. The source\n" +
+			"does not change. A service of a database type keeps the owners, roles and passwords of this system. A database in an image,\n" +
+			"as in a Compose file, gets the users and passwords of the source along with its data, and you are warned of that.\n\n" +
 			"With --at a service of type postgresql, or one database in it, returns to any time that its archive covers, here or on\n" +
 			"a remote. TIME is local unless it has an offset, as in RFC 3339 and the output of psql.",
 		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
@@ -257,6 +258,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			}
 			if dryRun {
 				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
+			}
+			if err := from.warn(cmd.Context(), c, client, wanted); err != nil {
+				return err
 			}
 			if !yes {
 				if err := c.askRestore(cmd.Context(), client, wanted, &from); err != nil {

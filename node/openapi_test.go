@@ -287,6 +287,7 @@ func (n tour) backups(otherCluster tour) {
 	n.ask("POST /v1/backup/prune-planned", `{"name": "disk", "plan": {"remote": "disk"}}`)
 	n.ask("POST /v1/drills", `{"service": "db"}`)
 	n.ask("POST /v1/drills/accept", `{"service": "db"}`)
+	n.ask("POST /v1/snapshots/copy/plan", `{"service": "db", "from_system": "live"}`)
 	n.ask("POST /v1/snapshots/copy", `{"service": "db", "from_backup": "latest"}`)
 	otherCluster.ask("POST /v1/recover/site", `{"url": %q, "recovery_key": %q, "dry_run": true}`, url, key)
 	n.get("backups?remote=disk", "backup/status", "backup/remotes", "backup/progress", "timeline", "disks")

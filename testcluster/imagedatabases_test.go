@@ -129,6 +129,10 @@ func (db imageDatabase) isDatabase(p volumeProject) {
 	deployed(p.T, p.cli("rollback", "--with-state", "--yes"))
 	p.prints("db", db.read, "before")
 
+	if r := p.cli("restore", "--from-system", "live"); strings.Contains(r.Stdout, "passwords of system live") == (db == redisImage) {
+		p.Errorf("the warning of passwords is wrong: %s%s", r.Stdout, r.Stderr)
+	}
+
 	p.prints("db", db.damage, "")
 	deployed(p.T, p.cli("snapshot", db.state))
 	says(p.T, cli(p.T, p.node, "check", "--restore"), ExitFailed, db.finding)

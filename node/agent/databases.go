@@ -50,6 +50,17 @@ func (i *instances) databasesIn(s *state.State, r state.InstanceSpec) (all []ima
 	return all
 }
 
+// DatabasesWithLogins returns the services whose images keep their users and passwords in the state of an instance on this node.
+func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (services []string, _ error) {
+	s := a.cfg.Replica.State()
+	for _, db := range a.instances.databasesIn(s, s.Instances.At(instance).InstanceSpec) {
+		if db.Engine != state.EngineRedis { // its password is in its command
+			services = append(services, db.spec.Service)
+		}
+	}
+	return services, nil
+}
+
 // checkDatabase refuses an image that cannot open its data.
 func (i *instances) checkDatabase(_ context.Context, s *state.State, r state.Instance) error {
 	db, ok := i.databaseOf(s, r.InstanceSpec)

@@ -35,6 +35,11 @@ func (c *Client) PlanSnapshot(ctx context.Context, req SnapshotRequest) (ActionP
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/plan", req)
 }
 
+// PlanCopySnapshot returns the warnings for restoring what CopySnapshot would copy. It does not look for the snapshot.
+func (c *Client) PlanCopySnapshot(ctx context.Context, req CopySnapshotRequest) (ActionPlan, error) {
+	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/copy/plan", req)
+}
+
 // PlanRestore returns what Restore would do, or its refusal.
 func (c *Client) PlanRestore(ctx context.Context, req RestoreRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/restore/plan", req)

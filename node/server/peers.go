@@ -76,6 +76,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callLookAgain, n.lookAgain),
 		rpc.Serve(callPaths, answerPaths),
 		rpc.Serve(callOrphans, n.deploys.answerOrphans),
+		rpc.Serve(callLoginDatabases, n.cfg.Agent.DatabasesWithLogins),
 		rpc.Serve(callRemarks, n.handleRemarks),
 		rpc.Serve(callComponents, n.cfg.Agent.Garbage.Components),
 

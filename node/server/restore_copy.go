@@ -30,6 +30,37 @@ func (n *Server) postCopySnapshot(r *http.Request) (any, error) {
 	return n.copySnapshot(r, req)
 }
 
+// previewCopySnapshot warns that the passwords of another system come along. The modules of database types set them anew after a
+// restore, but an image sets them only when it fills an empty volume.
+func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.ActionPlan, error) {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	system := systemOf(req.System)
+	source := cmp.Or(req.FromSystem, system)
+	to, err := stateInstance(s, system, reconcile.PresentService(s, system, req.Service))
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	p := newActionPlan("Copy a snapshot of %s from system %s", to.Service, source)
+	if source == system || to.Container != types.Volume && !to.Spec.Launch.Image {
+		return p.ActionPlan, nil
+	}
+	databases := []string{to.Service}
+	if !to.IsImageServer() {
+		databases, err = rpc.On(ctx, callLoginDatabases, n.nodes, to.Node, to.Key, n.cfg.Agent.DatabasesWithLogins)
+	}
+	if err != nil { // the node is down, or of an earlier release
+		p.warnf("if %s has a database, the users and passwords of system %s come along with it", to.Service, source)
+	}
+	for _, service := range databases {
+		p.warnf("the database %s gets the users and passwords of system %s along with its data. The passwords of system %s stop working "+
+			"until you set them again in the database, because its image reads them only when its volume is empty", service, source, system)
+	}
+	return p.ActionPlan, nil
+}
+
 // copySnapshot leads the steps of a copy. A node to which one is passed does only that.
 func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
 	s, err := n.cfg.Replica.Read(r.Context())

@@ -362,6 +362,11 @@ func (n *Server) snapshotRoutes() []route.Route {
 			route.Query[uint64]("offset", "Of the body in the archive.")},
 		Body: route.Raw("a tar archive, with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
 	}, {
+		Pattern: "POST /v1/snapshots/copy/plan", Right: access.Deploy, Handler: handle(asked(n.previewCopySnapshot)),
+		ID: "planCopySnapshot", Summary: "Show the warnings for a restore of data from another system",
+		Details: "It does not look for the snapshot.",
+		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),
+	}, {
 		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",
 		Details: "The caller needs the role in both systems.",
