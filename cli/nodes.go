@@ -205,7 +205,8 @@ func newLeaveCommand(c *console) *cobra.Command {
 		Short: "Drain a node, then take it out of the cluster",
 		Long: "Move all services away from a node, as isonomia drain does, wait until other nodes have copies of its snapshots, and take\n" +
 			"it out of the cluster. Its agent stops. The node keeps its name and key: isonomia agent --rejoin brings it back. You see\n" +
-			"first what would happen. Ctrl-C ends only the waiting; isonomia drain --undo NODE keeps the node in the cluster.",
+			"first what would happen. Ctrl-C ends only the waiting; isonomia drain --undo NODE keeps the node in the cluster.\n\n" +
+			"The data of undeployed services and replaced volumes go to another node as a snapshot, which a later deployment restores.",
 		Example:           "  isonomia leave n2\n  isonomia leave n2 --yes --timeout 10m",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
@@ -226,6 +227,9 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		case api.CodeConflict, api.CodeNoQuorum, api.CodeUnreachable:
 		default:
 			return err // nil on success
+		}
+		if isAboutUnusedData := api.CodeOf(err) == api.CodeConflict && explain(err).Where != ""; isAboutUnusedData { // waiting would not end that
+			return err
 		}
 		if err.Error() != told {
 			told = err.Error()

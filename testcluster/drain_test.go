@@ -133,6 +133,15 @@ func TestLeave_Long(t *testing.T) {
 	w = startWriterAt(t, c, c.Node(0), "db", w)
 	w.moreWrites(t, 5)
 	w.nothingLost(t)
+
+	// The data of an undeployed service do not keep the node either.
+	deployed(t, cli(t, c.Node(0), "undeploy", "--yes"))
+	deployed(t, cli(t, c.Node(0), "leave", victim.Name, "--yes"))
+	victim.AwaitExit(smokeTimeout)
+	deployed(t, c.Node(0).Deploy(m))
+	w = startWriterAt(t, c, c.Node(0), "db", w)
+	w.moreWrites(t, 5)
+	w.nothingLost(t)
 }
 
 // TestSharedPortOfADrainedNode_Long: who uses a shared port on a node that is emptied is led to where its service goes, and notices nothing.

@@ -43,12 +43,14 @@ func isDeployed(s *state.State, component string) bool {
 	return len(s.ServiceInstances(system, service)) > 0
 }
 
-// Forgets returns the components that were lost with a node, and whose data the person asks to delete.
+// Forgets returns the components whose data the person asks to delete, and that no node has: they were lost with a node, or
+// are only a snapshot since their node left.
 func (c Collection) Forgets(s *state.State) (components []string) {
 	for component := range s.Custody.Refs(c.System + "/") {
 		_, service, _ := state.SplitCustodyKey(component)
 		asked := c.concerns(service) && (c.dropsAll() || len(c.Services) > 0)
-		if asked && s.IsLost(component) && !isDeployed(s, component) && !s.AwaitsConversion(component) {
+		ends := asked && s.IsLost(component) || c.concerns(service) && s.IsOnlyStored(component)
+		if ends && !isDeployed(s, component) && !s.AwaitsConversion(component) {
 			components = append(components, component)
 		}
 	}

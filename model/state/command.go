@@ -405,4 +405,6 @@ type GiveUpState struct {
 	Container string `cbor:"3,keyasint"`
 	Node      string `cbor:"4,keyasint"` // id of the node that has the state
 	Epoch     uint64 `cbor:"5,keyasint"` // of the node
+	// ToSnapshot is the ID of the last snapshot, if that gets custody because the node leaves. Since Version 22.
+	ToSnapshot string `cbor:"6,keyasint,omitempty"`
 }

@@ -3,7 +3,7 @@ package state
 import "fmt"
 
 // MayLeave returns why a node cannot leave the cluster yet; "" if it can. It must run nothing, hold no state, and not
-// be the only holder of a snapshot. A drain achieves that, except for the states of services that are not deployed.
+// be the only holder of a snapshot. A drain achieves that, except for the data in UnusedOn.
 func MayLeave(s *State, node string) string {
 	for _, r := range s.Instances.Prefix(node + "/") {
 		if !r.Obsolete && r.Phase != Done || r.Phase.Alive() {

@@ -54,7 +54,7 @@ type DismissLoss struct {
 }
 
 // StartEmpty lets a service begin anew whose data are lost. If a copy is still being tried, it only makes them lost: what that
-// has left on a node must be cleared away before a second one.
+// has left on a node must be cleared away before a second one. Since Version 22 it also ends a custody for which IsOnlyStored holds.
 type StartEmpty struct {
 	Component string `cbor:"1,keyasint"`
 	Epoch     uint64 `cbor:"2,keyasint"` // of the custody
@@ -225,10 +225,11 @@ func (s *State) CanStartEmpty(component string) bool {
 }
 
 func (t *tx) startEmpty(c StartEmpty) Result {
-	if !t.s.CanStartEmpty(c.Component) || t.s.Custody.At(c.Component).Epoch != c.Epoch {
+	isOnlyStored := t.s.IsOnlyStored(c.Component)
+	if !t.s.CanStartEmpty(c.Component) && !isOnlyStored || t.s.Custody.At(c.Component).Epoch != c.Epoch {
 		return refuse(ErrStale, "those data are not lost any more")
 	}
-	if held := t.s.Custody.At(c.Component); !t.s.IsLost(c.Component) {
+	if held := t.s.Custody.At(c.Component); !t.s.IsLost(c.Component) && !isOnlyStored {
 		dropTimeline(t.s, c.Component, held.Timeline)
 		putCustody(t.s, c.Component, Custody{LostWith: held.Attempt.From, Epoch: t.index, Timeline: held.Attempt.OldTimeline})
 		return Result{}
@@ -240,5 +241,8 @@ func (t *tx) startEmpty(c StartEmpty) Result {
 	}
 	dropCustody(t.s, c.Component)
 	t.s.Drills = t.s.Drills.Delete(c.Component)
+	if isOnlyStored {
+		forgetServerSQL(t.s, c.Component)
+	}
 	return Result{}
 }

@@ -95,7 +95,7 @@ func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GC
 			}
 			c := api.CollectedState{Service: service, Container: container, Node: g.cfg.Name, Why: "it is not deployed, and " + server.Service + " no longer has it"}
 			if !req.DryRun {
-				if err := g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}); err != nil {
+				if err := g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}, ""); err != nil {
 					c.Error = err.Error()
 				}
 				c.Deleted = c.Error == ""

@@ -308,23 +308,32 @@ func (g *Garbage) awaitDeletion(_ context.Context, _ *state.State, r state.Insta
 func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target) error {
 	r := t.Spec
 	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node { // else the snapshot that is on its way is the last one
-		d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)
-		if err == nil {
-			d.Snapshot.Why = "before its state was deleted"
-			_, _, err = g.catalogue.Add(ctx, d.Snapshot, false)
-		}
-		if err != nil {
-			return fmt.Errorf("take a last snapshot: %w", err)
+		if _, err := g.lastSnapshot(ctx, s, t, "before its state was deleted"); err != nil {
+			return err
 		}
 	}
-	return g.endCustody(ctx, s, r)
+	return g.endCustody(ctx, s, r, "")
 }
 
-func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.InstanceSpec) error {
+// lastSnapshot adds a snapshot of a stopped service's data to the catalogue, and returns its ID.
+func (g *Garbage) lastSnapshot(ctx context.Context, s *state.State, t data.Target, why string) (id string, err error) {
+	d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)
+	if err == nil {
+		d.Snapshot.Why = why
+		_, _, err = g.catalogue.Add(ctx, d.Snapshot, false)
+	}
+	if err != nil {
+		return "", fmt.Errorf("take a last snapshot: %w", err)
+	}
+	return d.Snapshot.ID, nil
+}
+
+// endCustody ends this node's custody. toSnapshot is as in state.GiveUpState.
+func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.InstanceSpec, toSnapshot string) error {
 	proposing, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	res, err := g.cfg.Replica.Propose(proposing, state.GiveUpState{System: r.System, Service: r.Service, Container: r.Container,
-		Node: g.cfg.Node, Epoch: s.Nodes.At(g.cfg.Node).Epoch})
+		Node: g.cfg.Node, Epoch: s.Nodes.At(g.cfg.Node).Epoch, ToSnapshot: toSnapshot})
 	if err != nil {
 		return err
 	}

@@ -63,6 +63,9 @@ var (
 	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
+// callStoreUnused has no Timeout: it takes a snapshot of the component that it names.
+var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
+
 // Leadership, keys and certificates.
 var (
 	callHandover        = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /handover", From: rpc.Managers}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 func memberNamed(s *state.State, name string) (state.Node, error) {
@@ -98,6 +99,9 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := n.storeUnused(r.Context(), req.Node); err != nil {
+		return nil, err
+	}
 	n.leaving.Lock()
 	defer n.leaving.Unlock()
 	s, node, err := n.memberNow(r.Context(), req.Node)
@@ -111,11 +115,44 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	}
 	if why := plan.MayLeave(ParseModel, s, node.ID); why != "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
-			Hint: "The data of a service that is not deployed stay where they are: deploy the service elsewhere, or delete its data with isonomia gc."}
+			Hint: fmt.Sprintf("isonomia leave %s drains the node, and waits until it can leave.", node.Name)}
 	}
 	if err := n.Propose(r.Context(), state.Leave{ID: node.ID, Epoch: node.Epoch}); err != nil {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: "left", Message: "node " + node.Name + " has left, by request"})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
+}
+
+// storeUnused has a drained node give up the data of undeployed services to snapshots, which other nodes then fetch. Waiting
+// does not end its errors about such data, so they name the service in Where.
+func (n *Server) storeUnused(ctx context.Context, name string) error {
+	s, node, err := n.memberNow(ctx, name)
+	if err != nil || node.Down || !node.Draining {
+		return err
+	}
+	for _, component := range s.UnusedOn(node.ID) {
+		system, service, _ := state.SplitCustodyKey(component)
+		stays := &api.Error{Code: api.CodeConflict, Where: service,
+			Message: fmt.Sprintf("node %s cannot leave: it has the data of %s (system %s), which is not deployed", node.Name, service, system),
+			Hint: fmt.Sprintf("Deploy it again, so that its data move. Or delete them with isonomia gc --system %s, which keeps a last snapshot. "+
+				"Then repeat isonomia leave %s; the node stays drained.", system, node.Name)}
+		if !s.CanStoreUnused(component) {
+			return stays
+		}
+		_, err := rpc.On(ctx, callStoreUnused, n.nodes, node.ID, component, n.storeUnusedHere)
+		if code := api.CodeOf(err); ctx.Err() != nil || code == api.CodeUnreachable || code == api.CodeNoQuorum {
+			return err
+		}
+		if err != nil {
+			stays.Message += fmt.Sprintf(", and they could not be saved: %v", err)
+			stays.Hint = fmt.Sprintf("Correct that, and repeat isonomia leave %s; the node stays drained. isonomia remove %[1]s gives up what no other node has.", node.Name)
+			return stays
+		}
+	}
+	return nil
+}
+
+func (n *Server) storeUnusedHere(ctx context.Context, component string) (struct{}, error) {
+	return struct{}{}, n.cfg.Agent.Garbage.StoreUnused(ctx, component)
 }

@@ -86,12 +86,15 @@ func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	return out
 }
 
-// forgetLost ends the wait of undeployed services whose data are lost.
+// forgetLost ends the custodies of undeployed services whose data are on no node.
 func (n *Server) forgetLost(ctx context.Context, req api.GCRequest, asked plan.Collection) (out []api.CollectedState) {
 	s := n.known.State()
 	for _, component := range asked.Forgets(s) {
 		held := s.Custody.At(component)
 		c := api.CollectedState{Node: s.NodeName(held.LostWith), Why: "they were lost with that node, and a new deployment will start empty"}
+		if s.IsOnlyStored(component) {
+			c = api.CollectedState{Node: "no node", Why: "it is not deployed", Last: true}
+		}
 		_, c.Service, c.Container = state.SplitCustodyKey(component)
 		if !req.Planned.Allows(c) {
 			continue

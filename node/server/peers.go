@@ -78,6 +78,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callOrphans, n.deploys.answerOrphans),
 		rpc.Serve(callLoginDatabases, n.cfg.Agent.DatabasesWithLogins),
 		rpc.Serve(callRemarks, n.handleRemarks),
+		rpc.Serve(callStoreUnused, n.storeUnusedHere),
 		rpc.Serve(callComponents, n.cfg.Agent.Garbage.Components),
 
 		rpc.Serve(callObserved, tell(n.cfg.Agent.Observed)),

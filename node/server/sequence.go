@@ -51,7 +51,8 @@ func isEmpty(answer []byte) precondition {
 		if node.Removed || !node.Draining && !node.Left {
 			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
 		}
-		return node.Left || !node.Down && plan.MayLeave(ParseModel, s, node.ID) == "", nil
+		hasUnused := len(s.UnusedOn(node.ID)) > 0 // only the step itself moves those data
+		return node.Left || !node.Down && (hasUnused || plan.MayLeave(ParseModel, s, node.ID) == ""), nil
 	}
 }
 

@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+)
+
+// StoreUnused takes a last snapshot of the data of an undeployed service, and gives custody to that snapshot, so that this node
+// can leave the cluster. It deletes nothing, and does nothing unless state.CanStoreUnused holds.
+func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
+	defer g.deleting.Lock(component)() // so that no instance starts on the files after the snapshot
+	s, err := g.cfg.Replica.Read(ctx)
+	if err != nil || s.Custody.At(component).Node != g.cfg.Node || !s.CanStoreUnused(component) {
+		return err
+	}
+	t, err := g.findStopped(ctx, component)
+	if err != nil {
+		return err
+	}
+	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it may not be stopped
+		return err
+	}
+	id, err := g.lastSnapshot(ctx, s, t, "before its node left")
+	if err != nil {
+		return err
+	}
+	if err := g.endCustody(ctx, s, t.Spec, id); err != nil {
+		return err
+	}
+	g.cfg.emit("state-saved", t.Spec, "it is not deployed, so its data leave %s as a snapshot", g.cfg.Name)
+	return nil
+}
+
+// findStopped returns the data that a module has kept of a component, outside any carrier.
+func (g *Garbage) findStopped(ctx context.Context, component string) (data.Target, error) {
+	var failures error
+	for _, m := range g.instances.modules {
+		mod, ok := m.Module.(activate.Stateful)
+		if !ok {
+			continue
+		}
+		marked, err := mod.Garbage(ctx)
+		failures = errors.Join(failures, err)
+		for _, in := range marked {
+			if r, ok := g.ownerOf(in); ok && r.CustodyKey() == component && r.Carrier == "" {
+				return g.instances.targetIn(mod, r, in), nil
+			}
+		}
+	}
+	return data.Target{}, errors.Join(fmt.Errorf("%s does not find them", g.cfg.Name), failures)
+}
