@@ -64,7 +64,7 @@ PGPASSWORD=$(cat $POSTGRES_PASSWORD_FILE) psql -p 5544 -U shop postgres -c "CREA
 	mariaDBImage = imageDatabase{
 		needs: "/usr/sbin/mariadbd",
 		image: `server=mariadbd version=MARIADB_VERSION=99 unfit=MYSQL_VERSION=8.4 files=$(ls -d /usr/share/mysql /usr/share/mariadb 2>/dev/null || :)
-programs="/usr/sbin/mariadbd $(for p in mariadb mariadb-install-db my_print_defaults sed dirname mkdir chmod; do echo /usr/bin/$p; done)"
+programs="/usr/sbin/mariadbd $(for p in mariadb mariadb-dump mariadb-install-db my_print_defaults sed dirname mkdir chmod; do echo /usr/bin/$p; done)"
 fill='mariadb-install-db --force --datadir=/data --innodb-log-file-size=4M --skip-test-db --auth-root-authentication-method=normal
 "$@" --skip-networking & until mariadb -uroot -e "DO 1"; do sleep 0.2; done
 mariadb -uroot -e "CREATE DATABASE shop; CREATE TABLE shop.t (v text); SET PASSWORD = PASSWORD(\"$MARIADB_ROOT_PASSWORD\"); SHUTDOWN"; wait'`,
@@ -116,6 +116,11 @@ func (db imageDatabase) isDatabase(p volumeProject) {
 	p.write(".env", "PASSWORD=hush-hush\n")
 	deployed(p.T, db.deploy(p, "db", 1))
 	p.prints("db", "cat filled; : > /tmp/same-start; "+fmt.Sprintf(db.write, "before"), "")
+
+	if db == mariaDBImage { // the example of exec --help, and a line whose flags are also isonomia's
+		says(p.T, p.cli("exec", "db", "sh", "-c", `mariadb-dump -A -p"$MARIADB_ROOT_PASSWORD"`), ExitDone, "('before')")
+		says(p.T, p.cli("exec", "-e", "MYSQL_PWD=hush-hush", "db", "mariadb-dump", "-h", "localhost", "-uroot", "shop"), ExitDone, "('before')")
+	}
 
 	deployed(p.T, db.deploy(p, "db", 2))
 	p.prints("db", fmt.Sprintf(db.write, "migrated"), "")
