@@ -3,10 +3,12 @@
 package testcluster
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,10 +19,11 @@ import (
 type comparedLine struct {
 	edit    string    // a shell command that runs first, in the project's directory
 	push    [2]string // a tag of the registry, and the release that it gets first
-	command string    // what follows docker compose, for a shell
+	command string    // what follows docker compose, for a shell. $YES is --yes for Isonomia, and empty for Docker
 	effect            // with Docker, and with Isonomia unless ours is set
 
 	// ours is the effect with Isonomia if that differs. row is then the topic under "Differences from Docker" that says so.
+	// The line after such a one often differs too, because it brings both machines to the same state again.
 	ours *effect
 	row  string
 }
@@ -52,7 +55,12 @@ var comparedLines = []comparedLine{
 	{command: "up -d", effect: effect{started: allServices, sees: facts{
 		"db.release": "1.0", "web.release": "1.0", "worker.release": "1.0", "web.conf": "first", "db.greeting": "hello", "web.greeting": "hello", "worker.greeting": "hello"}}},
 	{command: "up -d"},
-	{command: "ps", effect: effect{prints: []string{`^NAME +IMAGE .*SERVICE .*STATUS .*PORTS`, `app:stable .*worker .*Up .*8003->80/tcp`}}},
+	{command: "ps worker", effect: effect{prints: []string{`^NAME.*\nshop-worker-1 +localhost:5000/app:stable .*worker .*Up .*:8003->80/tcp.*\n$`}}},
+	{
+		command: "ps", effect: effect{prints: []string{`^NAME +IMAGE +COMMAND +SERVICE +CREATED +STATUS +PORTS\n`}},
+		row: "`ps`", ours: &effect{prints: []string{`^NAME +IMAGE +SERVICE +NODE +STATUS +PORTS\n`}},
+	},
+	{command: "ps nothing", effect: effect{exit: 1}},
 	{command: "ps --services", effect: effect{prints: []string{`^db\nweb\nworker\n$`}}},
 	{command: "images", effect: effect{prints: []string{`web.* localhost:5000/app[ :]+1 `, `worker.* localhost:5000/app[ :]+stable `}}},
 
@@ -75,6 +83,9 @@ var comparedLines = []comparedLine{
 	// One service, and what it depends on.
 	{edit: "sed -i s/=.*/=salut/ .env", command: "up -d web", effect: effect{started: "db web", sees: facts{"db.greeting": "salut", "web.greeting": "salut"}}},
 	{command: "up -d", effect: effect{started: "worker", sees: facts{"worker.greeting": "salut"}}},
+	{edit: "sed -i s/=.*/=hola/ .env", command: "up -d --no-deps web", effect: effect{started: "web", sees: facts{"web.greeting": "hola"}}},
+	{command: "up -d", effect: effect{started: "db worker", sees: facts{"db.greeting": "hola", "worker.greeting": "hola"}}},
+	{command: "up -d --force-recreate web", effect: effect{started: "web"}},
 	{command: "up -d nothing", effect: effect{exit: 1}},
 
 	// A tag that moves.
@@ -90,10 +101,28 @@ var comparedLines = []comparedLine{
 	{command: "start worker", effect: effect{started: "worker"}},
 	{command: "stop worker", effect: effect{stopped: "worker"}},
 	{command: "up -d", effect: effect{started: "worker"}},
-	{command: "stop db", effect: effect{stopped: "db"}},
-	{command: "start db", effect: effect{started: "db"}},
+	{
+		command: "stop db", effect: effect{stopped: "db"},
+		row: "`stop`", ours: &effect{exit: ExitUsage},
+	},
+	{
+		command: "start db", effect: effect{started: "db"},
+		row: "`stop`", ours: &effect{},
+	},
 	{command: "stop", effect: effect{stopped: allServices}},
-	{command: "start", effect: effect{started: allServices}},
+	{command: "start web", effect: effect{started: "db web"}},
+	{command: "start", effect: effect{started: "worker"}},
+	{command: "stop web worker", effect: effect{stopped: "web worker"}},
+	{command: "ps -a", effect: effect{prints: []string{`shop-db-1 .* Up `, `shop-web-1 `}}},
+	{command: "up -d web", effect: effect{started: "web"}},
+	{
+		command: "restart worker", effect: effect{started: "worker"},
+		row: "the command `restart`", ours: &effect{exit: ExitFailed},
+	},
+	{
+		command: "start worker",
+		row:     "the command `restart`", ours: &effect{started: "worker"},
+	},
 	{command: "restart db", effect: effect{started: "db"}},
 	{command: "restart", effect: effect{started: allServices}},
 	{command: "exec worker sh -c 'echo draft >/note'", effect: effect{sees: facts{"worker.scratch": "draft"}}},
@@ -110,13 +139,45 @@ var comparedLines = []comparedLine{
 		command: "up -d", effect: effect{started: allServices, sees: facts{"web.cache": ""}},
 		row: "anonymous volumes", ours: &effect{started: allServices},
 	},
-	{command: "down -v", effect: effect{stopped: allServices}},
+	{
+		command: "down -v", effect: effect{stopped: allServices},
+		row: "`down -v`", ours: &effect{exit: ExitUsage},
+	},
+	{
+		command: "down -v $YES",
+		row:     "`down -v`", ours: &effect{stopped: allServices},
+	},
 	{command: "up -d", effect: effect{started: allServices, sees: facts{"db.data": "", "web.cache": ""}}},
+	{command: "exec db sh -c 'echo refund >/data/note'", effect: effect{sees: facts{"db.data": "refund"}}},
+	{command: "down", effect: effect{stopped: allServices}},
+	{command: "down -v $YES"},
+	{command: "up -d", effect: effect{started: allServices, sees: facts{"db.data": ""}}},
+
+	// An image that does not exist, and a service that leaves the file.
+	{edit: "sed -i s/app:stable/app:missing/ compose.yaml", command: "up -d", effect: effect{exit: 1}},
+	{command: "pull", effect: effect{exit: 1}},
+	{edit: "sed -i '/^  worker:/,/8003/d' compose.yaml", command: "up -d"},
+	{command: "up -d --remove-orphans", effect: effect{stopped: "worker"}},
+
+	// An update that fails.
+	{
+		edit: "sed -i '/^  web:/a\\    command: [sh, -c, exit 3]' compose.yaml", command: "up -d", effect: effect{stopped: "web"},
+		row: "a deployment", ours: &effect{exit: ExitRolledBack, started: "web"},
+	},
+	{
+		edit: "sed -i /command:/d compose.yaml", command: "up -d", effect: effect{started: "web"},
+		row: "a deployment", ours: &effect{},
+	},
 
 	// The first up of another project, of which one service exits at once.
 	{command: "-f trial/compose.yaml up -d --wait", effect: effect{exit: 1, started: "sound", sees: facts{"sound.release": "1.0"}}},
 	{command: "-p trial ps --services", effect: effect{prints: []string{`(?m)^sound$`}}},
 	{command: "-p trial down", effect: effect{stopped: "sound"}},
+	{
+		command: "-p again -f trial/compose.yaml up -d", effect: effect{started: "sound"},
+		row: "`up`", ours: &effect{exit: ExitFailed, started: "sound"},
+	},
+	{command: "-p again down", effect: effect{stopped: "sound"}},
 }
 
 // TestSameLinesAsDockerCompose types comparedLines for both, and then reports how soon a changed variable is live with each.
@@ -134,11 +195,12 @@ func TestSameLinesAsDockerCompose(t *testing.T) {
 			images.push(t, line.push[0], line.push[1])
 		}
 		t.Logf("line %d: %s", i+1, line.command)
-		docker.types(t, line, line.effect)
-		if line.ours != nil {
-			line.effect = *line.ours
-		}
-		ours.types(t, line, line.effect)
+		docker.edit(t, line.edit)
+		ours.edit(t, line.edit)
+		var both sync.WaitGroup
+		both.Go(func() { docker.types(t, line.command, line.effect) })
+		both.Go(func() { ours.types(t, line.command, *cmp.Or(line.ours, &line.effect)) })
+		both.Wait()
 	}
 
 	const rounds = 5

@@ -105,7 +105,8 @@ func composeUserOfIsonomia(t *testing.T, images http.Handler) *composeUser {
 	serveImages(t, c.Node(0), images)
 	u := newComposeUser(t, "Isonomia", c)
 	u.shell = func(command string) Result {
-		return u.runIn(t, []space{spaceNet, spaceUTS}, u.dir, u.node.program+" "+command, "ISONOMIA_NODE="+u.node.Socket(), "XDG_CACHE_HOME="+filepath.Join(c.bin, "cache"))
+		return u.runIn(t, []space{spaceNet, spaceUTS}, u.dir, u.node.program+" "+command, "YES=--yes",
+			"ISONOMIA_NODE="+u.node.Socket(), "XDG_CACHE_HOME="+filepath.Join(c.bin, "cache"))
 	}
 	return u
 }
@@ -121,17 +122,16 @@ func (u *composeUser) edit(t *testing.T, script string) {
 }
 
 // types runs a line, and waits until it has had an effect and no other.
-func (u *composeUser) types(t *testing.T, line comparedLine, want effect) {
+func (u *composeUser) types(t *testing.T, command string, want effect) {
 	t.Helper()
-	u.edit(t, line.edit)
-	r := u.shell(line.command)
+	r := u.shell(command)
 	said := r.Stdout + r.Stderr
 	if r.Err != nil || r.Code != want.exit {
-		t.Errorf("%s: %s: exit code %d, want %d (%v):\n%s", u.name, line.command, r.Code, want.exit, r.Err, said)
+		t.Errorf("%s: %s: exit code %d, want %d (%v):\n%s", u.name, command, r.Code, want.exit, r.Err, said)
 	}
 	for _, pattern := range want.prints {
 		if !regexp.MustCompile(pattern).MatchString(r.Stdout) {
-			t.Errorf("%s: %s: its output does not match %q:\n%s", u.name, line.command, pattern, said)
+			t.Errorf("%s: %s: its output does not match %q:\n%s", u.name, command, pattern, said)
 		}
 	}
 	maps.Copy(u.expected, want.sees)
@@ -146,7 +146,7 @@ func (u *composeUser) types(t *testing.T, line comparedLine, want effect) {
 		return wrong
 	})
 	if err != nil {
-		t.Errorf("%s: %s:\n%v\nIt said:\n%s", u.name, line.command, err, said)
+		t.Errorf("%s: %s:\n%v\nIt said:\n%s", u.name, command, err, said)
 	}
 	for service, answer := range answers { // so that a wrong effect is reported only once
 		u.processes[service] = answer[service+".process"]
