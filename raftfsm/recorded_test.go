@@ -402,7 +402,11 @@ func (s *sim) recordRetry() {
 func (s *sim) recordUndeployed() {
 	key := state.CustodyKey(simSystem, "db", "postgresql-database")
 	holder := s.state.Custody.At(key).Node
-	s.accept(state.GiveUpState{System: simSystem, Service: "db", Container: "postgresql-database", Node: holder, Epoch: s.state.Nodes.At(holder).Epoch})
+	giveUp := state.GiveUpState{System: simSystem, Service: "db", Container: "postgresql-database", Node: holder, Epoch: s.state.Nodes.At(holder).Epoch, ToSnapshot: "last"}
+	s.apply(giveUp) // there is no such snapshot yet
+	s.accept(state.TakeSnapshot{Snapshot: state.Snapshot{System: simSystem, Service: "db", Container: giveUp.Container, ID: "last", Node: holder, At: s.now}, Epoch: giveUp.Epoch})
+	s.accept(giveUp)
+	s.accept(state.StartEmpty{Component: key, Epoch: s.state.Custody.At(key).Epoch})
 	drop := state.DropSnapshots{Undeployed: true}
 	for _, snap := range s.state.ComponentSnapshots(key) {
 		drop.Keys = append(drop.Keys, snap.Key())
