@@ -27,6 +27,7 @@ type composition struct {
 	model   *compose.Model
 
 	projectName string // Docker's -p
+	parentDir   string // see findParentProject
 	retranslate bool
 	// omitsRepeatedWarnings keeps the output of a daily command short.
 	omitsRepeatedWarnings bool

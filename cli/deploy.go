@@ -241,6 +241,8 @@ func (op *operation) execute(ctx context.Context) error {
 	op.forgetPulledImages()
 	if d.Plan.KeepsRunning {
 		d.Until = op.othersHaveStarted()
+	} else if len(op.options.services) > 0 {
+		d.Until = func(ev api.WatchEvent) bool { return len(op.lostOthers(ev, d.Generation)) > 0 }
 	}
 	switch {
 	case d.Finished && op.project.differs:
@@ -261,6 +263,11 @@ func (op *operation) execute(ctx context.Context) error {
 		return op.followJob(ctx, d)
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
+	if lost := op.lostOthers(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
+		op.warn(fmt.Sprintf("the named services run, but generation %d ends only when %s can run again, because a node is down. See isonomia status",
+			d.Generation, strings.Join(lost, ", ")))
+		return op.result(d.DeployReply, api.OutcomeRunning, "")
+	}
 	if err != nil && d.Plan.KeepsRunning && last.Outcome == api.OutcomeStuck && ctx.Err() == nil {
 		return op.keptRunning(last, err)
 	}

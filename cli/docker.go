@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -69,7 +70,7 @@ func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string 
 // namedProject returns the system of the project whose file the command line names; "" if it names none. One of
 // Docker's verbs also means the project of the current directory, because no script of a release relies on another default.
 func (c *console) namedProject(cmd *cobra.Command, args []string) string {
-	opts, isProject := c.compose.options(cmp.Or(c.dir, "."))
+	opts, isProject := c.compose.options(c.projectDir())
 	isAboutAll := len(args) == 0 && slices.Contains([]string{stopKind, startKind, restartKind}, cmd.Name())
 	if !isProject || len(opts.Files) == 0 && cmd.Annotations[dockerVerb] == "" && !isAboutAll || readsModel(cmd, args) {
 		return ""
@@ -78,9 +79,28 @@ func (c *console) namedProject(cmd *cobra.Command, args []string) string {
 	return name
 }
 
+// projectDir returns the directory of the project that one of Docker's verbs works on.
+func (c *console) projectDir() string { return cmp.Or(c.compose.parentDir, c.dir, ".") }
+
+// findParentProject looks for a Compose file above the current directory, as Docker does, unless the command line or the current
+// directory say which project is meant.
+func (c *console) findParentProject() {
+	here := c.projectDir()
+	if _, isProject := c.compose.options(here); isProject || checkNoModel(here) != nil {
+		return
+	}
+	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); { // without a working directory there is no parent either
+		if dir = filepath.Dir(dir); compose.FileIn(dir) != "" {
+			c.compose.parentDir = dir
+			c.note("using the project in " + dir)
+			return
+		}
+	}
+}
+
 // lacksCheckout reports whether the command names a system, and the current directory has nothing to deploy as that system.
 func (c *console) lacksCheckout(cmd *cobra.Command) bool {
-	_, isProject := c.compose.options(".")
+	_, isProject := c.compose.options(c.projectDir())
 	_, hasDockerfile := scaffold.ExposedPort(os.DirFS("."))
 	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
 }

@@ -124,8 +124,8 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		t.row(plain(row.Service), plain(cmp.Or(name.Repository, "(not from a registry)")), plain(name.Tag), plain(row.Version),
 			plain(image.ShortDigest(cmp.Or(row.Digest, row.Package))), plain(age), describeUpdate(row, p))
 		if u := row.Update; u != nil {
-			moved = moved || u.Moved != nil
-			newer = newer || len(u.NewerTags) > 0
+			moved = moved || u.Moved != nil && name.Digest == ""
+			newer = newer || len(u.NewerTags) > 0 || u.Moved != nil && name.Digest != ""
 			if failure := name.String() + " was not checked: " + u.Error; u.Error != "" && !slices.Contains(failures, failure) {
 				failures = append(failures, failure)
 			}
@@ -139,7 +139,7 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		text += c.hinted("To deploy what a tag names now: isonomia up --pull always SERVICE\n")
 	}
 	if newer {
-		text += "To change to a newer tag, write it into the Compose file, and deploy that.\n"
+		text += "To change to a newer tag or digest, write it into the Compose file, and deploy that.\n"
 	}
 	return text + c.hinted(renderWarnings(failures, p, width))
 }
@@ -160,6 +160,8 @@ func describeUpdate(row api.ServiceImage, p painter) cell {
 		found = append(found, "newer: "+strings.Join(u.NewerTags, ", "))
 	}
 	switch {
+	case len(found) > 0 && image.ParseName(row.Name).Digest != "":
+		return cell{"pinned by digest; " + strings.Join(found, "; "), p.yellow}
 	case len(found) > 0:
 		return cell{strings.Join(found, "; "), p.yellow}
 	case u.Error != "":

@@ -59,7 +59,7 @@ type pulledImage struct {
 }
 
 func (op *operation) pull(ctx context.Context, o pullOptions) error {
-	m, err := op.loadForCluster(ctx, ".")
+	m, err := op.loadForCluster(ctx, op.projectDir())
 	if err != nil {
 		return err
 	}
@@ -111,12 +111,17 @@ func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*c
 		isDependency := o.includeDeps && m.KeepPackages[svc.Name] == nil
 		wanted[nameOf(svc)] = wanted[nameOf(svc)] || op.isNamed(svc.Name) || isDependency
 	}
+	var others []*config.Service // they come last, so that an error names the service that was asked for
 	for _, svc := range m.Config.Services {
-		if name := nameOf(svc); name != "" && wanted[name] {
+		switch name := nameOf(svc); {
+		case name == "" || !wanted[name]:
+		case op.isNamed(svc.Name):
 			chosen = append(chosen, svc)
+		default:
+			others = append(others, svc)
 		}
 	}
-	return chosen
+	return append(chosen, others...)
 }
 
 // pullOne sends a service's image to the cluster.
@@ -148,6 +153,8 @@ func (c *console) renderPulled(results []pulledImage, running map[string]api.Ser
 	for _, pulled := range results {
 		old, result := running[pulled.Service], plain("up to date")
 		switch {
+		case image.ParseName(pulled.Name).Digest != "":
+			result = plain("pinned by digest")
 		case !pulled.Changed:
 		case old.Package == "":
 			result = plain("pulled")

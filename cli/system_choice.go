@@ -100,7 +100,11 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 		return usagef(config.NameHint, "$ISONOMIA_SYSTEM: %q cannot be the name of a system", named)
 	case named != "":
 		return cmd.Flags().Set("system", named)
-	case readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[dockerVerb] != ""):
+	}
+	if cmd.Annotations[dockerVerb] != "" {
+		c.findParentProject()
+	}
+	if readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[dockerVerb] != "") {
 		return nil
 	}
 	if project := c.namedProject(cmd, args); project != "" {

@@ -59,9 +59,13 @@ func TestChoiceOfSystem(t *testing.T) {
 	t.Parallel()
 	dir := myApp(t, map[string]string{"a.hcl": `system = "blog"`})
 	project := myApp(t, map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: web}}"})
+	if err := os.Mkdir(filepath.Join(project, "app"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	for _, tc := range []struct {
 		line, typed, env string // without typed, there is no terminal
 		alone            bool   // default is not deployed
+		below            string // the subdirectory of that project in which the command runs
 		compose          bool   // the directory has a Compose file, and no model
 		want, says       string // a system, or the code of the error
 	}{
@@ -92,6 +96,7 @@ func TestChoiceOfSystem(t *testing.T) {
 		{line: "stop of-default", compose: true, want: "default"},
 		{line: "stop", compose: true, want: "blog"},
 		{line: "down", compose: true, want: "blog"},
+		{line: "down", compose: true, below: "app", want: "blog", says: "using the project in"},
 		{line: "ps --all", compose: true, want: "blog"},
 		{line: "ps -p My_Shop", compose: true, env: "lab", want: "my-shop"},
 		{line: "undeploy --yes", compose: true, want: "default"},
@@ -109,7 +114,7 @@ func TestChoiceOfSystem(t *testing.T) {
 		c := newConsole(strings.NewReader(tc.typed), nil, &said, func(key string) string { return env[key] })
 		c.dir, c.canAsk = dir, tc.typed != ""
 		if tc.compose {
-			c.dir = project
+			c.dir = filepath.Join(project, tc.below)
 		}
 		root := newRootCommand(c)
 		root.SetArgs(strings.Fields(tc.line))

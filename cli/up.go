@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -36,7 +37,7 @@ func newUpCommand(c *console) *cobra.Command {
 			if waitSeconds > 0 {
 				op.timeout = time.Duration(min(waitSeconds, maxWaitSeconds)) * time.Second
 			}
-			return op.runDeploy(cmd.Context(), ".")
+			return op.runDeploy(cmd.Context(), op.projectDir())
 		},
 	}
 	op.deployFlags(cmd)
@@ -103,6 +104,21 @@ func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
 		isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && !blocked[svc.Name] }
 		return ev.Outcome == api.OutcomeStuck && !slices.ContainsFunc(ev.Status.Services, isUnderWay)
 	}
+}
+
+// lostOthers returns the services on dead nodes, if a deployment of some other services only waits for those. It could wait for days.
+func (op *operation) lostOthers(ev api.WatchEvent, generation uint64) (lost []string) {
+	isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && slices.Contains(op.req.Only, svc.Name) }
+	if len(op.options.services) == 0 || len(op.req.Only) == 0 || ev.Outcome != api.OutcomeRunning || ev.Status.Generation < generation ||
+		slices.ContainsFunc(ev.Status.Services, isUnderWay) {
+		return nil
+	}
+	for _, in := range ev.Status.Instances {
+		if in.Phase == api.PhaseLost && !in.Dispensable && !slices.Contains(lost, cmp.Or(in.Label, in.Service)) {
+			lost = append(lost, cmp.Or(in.Label, in.Service))
+		}
+	}
+	return lost
 }
 
 // keptRunning explains the end of a deployment that has failed and is not rolled back.

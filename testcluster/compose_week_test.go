@@ -58,6 +58,8 @@ func ordinaryWeek(t *testing.T, a *layeredApp) {
 	says(t, inCheckout("up"), 0, "1 to restart")
 	runsVersions("11")
 	says(t, inCheckout("history", "2"), 0, "-  TZ=UTC", "+  TZ=CET")
+	deployed(t, inCheckout("stop", "worker"))
+	says(t, inCheckout("up"), 0, "1 to start")
 	says(t, inCheckout("rollback", "--yes"), 0, "earlier values back: DB_PASSWORD")
 	hasPassword("right")
 

@@ -63,7 +63,7 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	case state.KindUndeploy:
 		return planUndeploy(s, system, req.Services)
 	case state.KindRollback:
-		return planRollback(s, system, req)
+		return planEffectiveRollback(s, system, req)
 	case kindRestore:
 		return planRestore(s, system, req)
 	case kindSwitchover:
@@ -204,6 +204,25 @@ func withIdleMirror(m *config.Model, excluded []string) []string {
 		return excluded
 	}
 	return slices.Compact(slices.Sorted(slices.Values(append(excluded, state.MirrorService))))
+}
+
+// planEffectiveRollback is planRollback, but for a stored Compose project it passes over deployments whose undoing would change
+// nothing. Such a deployment comes from an up that only starts a stopped service, and nobody counts it as an update.
+func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
+	u, err := planRollback(s, system, req)
+	sys := s.Systems.At(system)
+	settled, _ := s.Intent(system, sys.Settled)
+	mayPassOver := req.To == 0 && !req.WithState && !req.KeepSecrets && sys.Settled == sys.Intent && len(settled.Source.Project) > 0
+	for err == nil && mayPassOver && u.plan.Empty() && !u.changesSecrets {
+		target, _ := s.Intent(system, u.draft.Target)
+		earlier, _ := s.Intent(system, target.Parent)
+		if len(earlier.Source.Files) == 0 || len(plan.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
+			break
+		}
+		req.To = earlier.Last
+		u, err = planRollback(s, system, req)
+	}
+	return u, err
 }
 
 // planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled

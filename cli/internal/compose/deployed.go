@@ -130,6 +130,20 @@ func (p *Project) withMissingEnvFiles(files []string, named bool) []string {
 	return append(files, all...)
 }
 
+// warnOfMissingOverride tells of an override file that a checkout lacks. Deleting that file is the usual way to end its settings,
+// so they are not kept.
+func (p *Project) warnOfMissingOverride() {
+	if p.fromCluster || p.deployed.Project == nil {
+		return
+	}
+	for _, name := range p.deployed.Project.Main {
+		if slices.Contains(overrideNames, name) && firstIn(p.Dir, overrideNames) == "" {
+			p.add(config.SeverityWarning, config.Range{}, "To keep them, get the file back with the command config show.",
+				fmt.Sprintf("%s is missing here, so the settings that it gave generation %d end", name, p.deployed.Generation))
+		}
+	}
+}
+
 // restoreEnv returns earlier with the deployed variables of a file.
 func (p *Project) restoreEnv(values storedValues, shell, earlier types.Mapping) types.Mapping {
 	env := earlier.Clone()
@@ -231,6 +245,25 @@ func (p *Project) includedValue(name string) (value string, ok bool) {
 		value, ok = cmp.Or(value, next), true
 	}
 	return value, ok
+}
+
+// withoutKeptEnvFiles returns the text of a YAML file for the loader, which refuses an include whose env file is missing. The
+// loader skips /dev/null on every operating system, and includedValue then supplies the variables.
+func (p *Project) withoutKeptEnvFiles(file string, text []byte) []byte {
+	nodes := p.keptIncludeEnvs[file]
+	if len(nodes) == 0 {
+		return text
+	}
+	lines := strings.Split(string(text), "\n")
+	for _, n := range slices.Backward(nodes) { // a replacement shifts the columns after it
+		if n.Line > len(lines) {
+			continue
+		}
+		line := []rune(lines[n.Line-1])
+		start := min(n.Column-1, len(line))
+		lines[n.Line-1] = string(line[:start]) + strings.Replace(string(line[start:]), n.Value, "/dev/null", 1)
+	}
+	return []byte(strings.Join(lines, "\n"))
 }
 
 // includedEnvs returns the variables of the included projects. The loader reads their files, and does not say what it found.

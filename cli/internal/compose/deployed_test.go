@@ -60,7 +60,7 @@ func isSameModel(t *testing.T, got, want *Model) {
 	}
 }
 
-const shop = `include: [sub/compose.yaml]
+const shop = `include: [sub/compose.yaml, {path: mail.yaml, env_file: ['mail.env']}]
 services:
   web:
     build: {context: app, args: [BUILD_TOKEN]}
@@ -78,6 +78,7 @@ var shopFiles = files{
 	".env":    "DB_PASSWORD=hush1\nURL=pg://me:${DB_PASSWORD}@db\nTZ=CET\nX=hush2\nAPI_TOKEN=hush3\nBUILD_TOKEN=hush4\nUNUSED=unused",
 	"web.env": "SMTP_PASSWORD=hush5\nZONE=$TZ", "optional.env": "MODE=fast", "key.txt": "hush6\n", "tls.key": "-----BEGIN PRIVATE KEY-----\nhush7\n",
 	"Settings.php": "x", "conf/a": "x", "state.db": "x", "uploads/a": "x", "motd.txt": "x", "app/Dockerfile": "FROM x", "db.tar": "x",
+	"mail.yaml": "services: {mail: {image: 'mail:$MAIL_TAG'}}", "mail.env": "MAIL_TAG=3",
 	"sub/compose.yaml": "services: {sub: {image: 'sub:$TAG', environment: {SUB_PASSWORD: $SUB_PASSWORD}}}", "sub/.env": "TAG=7\nSUB_PASSWORD='hush8 \"$x\\y'",
 }
 
@@ -97,7 +98,7 @@ func write(t *testing.T, p *Project, name, text string) {
 
 func TestMissingFilesKeepTheirDeployedValues(t *testing.T) {
 	t.Parallel()
-	for _, missing := range []string{".env", "web.env", "optional.env", "sub/.env", "key.txt", "tls.key", "Settings.php", "conf", "state.db", "uploads", "motd.txt", "app", "app/Dockerfile", "db.tar"} {
+	for _, missing := range []string{".env", "web.env", "optional.env", "sub/.env", "mail.env", "key.txt", "tls.key", "Settings.php", "conf", "state.db", "uploads", "motd.txt", "app", "app/Dockerfile", "db.tar"} {
 		t.Run(missing, func(t *testing.T) {
 			t.Parallel()
 			p := load(t, shop, shopFiles)
@@ -128,7 +129,14 @@ func TestStoredProject(t *testing.T) {
 		p.Imports = imports
 		sameWithoutCheckout(t, reload(t, p, nil, "PWD="+p.Dir).Translate(nil))
 	}
-	stored := reload(t, p, nil, "OTHER_TOKEN=unused").Translate(nil).Stored()
+	d := deploy(t, reload(t, p, nil, "OTHER_TOKEN=unused").Translate(nil))
+	if err := os.Remove(filepath.Join(p.Dir, "compose.override.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	if said := reload(t, p, d).Translate(nil).Diagnostics.Text(p.Source, 0, false); !strings.Contains(said, "compose.override.yaml is missing here") {
+		t.Errorf("no warning of the override file in\n%s", said)
+	}
+	stored := d.Project
 	if shown := DescribeVariables(stored); strings.Contains(shown, "hush") || !strings.Contains(shown, "TZ=CET") || strings.Contains(string(stored.Inputs), "unused") {
 		t.Errorf("shown:\n%s\nstored: %s", shown, stored.Inputs)
 	}

@@ -131,6 +131,9 @@ func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*y
 	var files []string
 	for _, n := range items(p.docs.value(item, "env_file")) {
 		files = append(files, path(n))
+		if _, isKept := p.keptEnvFile(path(n), forInclude, ""); isKept && !p.fromCluster {
+			p.keptIncludeEnvs[doc.file] = append(p.keptIncludeEnvs[doc.file], n)
+		}
 	}
 	switch own := p.docs.value(item, "project_directory"); {
 	case len(files) > 0:

@@ -16,6 +16,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -68,9 +69,10 @@ type Project struct {
 	profiles         []string // that the command has enabled
 	shell            types.Mapping
 	readEnvs         []readEnv
-	namedEnvFiles    []string // by the command
-	includedEnvFiles []string // absolute; they need not exist
-	withoutReplicas  []string // the services with a scale of 0
+	namedEnvFiles    []string                // by the command
+	includedEnvFiles []string                // absolute; they need not exist
+	keptIncludeEnvs  map[string][]*yaml.Node // by YAML file: where it names a missing env file whose values are deployed
+	withoutReplicas  []string                // the services with a scale of 0
 
 	deployed    deployment
 	secrets     map[string]string // those of the cluster that were read, by name
@@ -103,7 +105,7 @@ func Load(ctx context.Context, opts Options) *Project {
 func newProject(deployed *Deployed) *Project {
 	logrus.SetOutput(io.Discard) // the loader's warnings have no lines, and may quote a part of a password
 	p := &Project{report: report{docs: &documents{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariables(),
-		secrets: map[string]string{}}
+		secrets: map[string]string{}, keptIncludeEnvs: map[string][]*yaml.Node{}}
 	p.useDeployed(deployed)
 	return p
 }
@@ -127,11 +129,13 @@ func (p *Project) read(ctx context.Context, opts Options) {
 	p.givenName = details.Environment[consts.ComposeProjectName]
 	p.main, p.profiles = p.files(opts, details.Environment), opts.Profiles
 	for _, file := range p.main {
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.readDocument(file, opts.Dir, details.Environment)})
+		text := p.readDocument(file, opts.Dir, details.Environment)
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.withoutKeptEnvFiles(file, text)})
 	}
 	if p.diagnostics.HasErrors() {
 		return
 	}
+	p.warnOfMissingOverride()
 	p.variables.secret, p.variables.plain = p.docs.list(extensionKey, "secrets"), p.docs.list(extensionKey, "plain")
 	details.Environment = p.environment(opts, true)
 	if err := p.load(ctx, details, opts.Profiles, opts.Services); err != nil {
