@@ -54,9 +54,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				c.sayf("There are no snapshots. Take one: isonomia snapshot SERVICE")
 				return nil
 			}
-			for i, s := range list {
-				list[i].Service = c.labels.Of(s.Service)
-			}
+			// The table keeps the cluster's names of volumes, because scripts take them from its first column for NAME@NUMBER.
 			_, err = c.out.Write([]byte(renderSnapshots(list, c.now(), c.paint(), c.wrapWidth())))
 			return err
 		}),
