@@ -74,8 +74,7 @@ func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err er
 	case op.kind == startKind:
 		return true, &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy it: isonomia up"}
 	}
-	op.sayf("Nothing runs as system %s.", op.req.System)
-	return true, op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
+	return true, op.nothingRuns(status)
 }
 
 func newRestartCommand(c *console) *cobra.Command {

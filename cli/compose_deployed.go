@@ -32,8 +32,8 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 			system = name
 		}
 	}
-	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
-	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+	has, err := op.askSupport(ctx, system)
+	if err != nil {
 		return nil, op.mistakesFirst(project, err)
 	}
 	if err := op.checkSupport(has); err != nil {
@@ -73,6 +73,15 @@ func (op *operation) mistakesFirst(project *compose.Project, err error) error {
 	op.compose.project = project
 	_, err = op.translate(nil)
 	return err
+}
+
+// askSupport returns what the cluster supports for a system. A node of an earlier release lacks the route, and supports nothing.
+func (op *operation) askSupport(ctx context.Context, system string) (api.ImageReply, error) {
+	has, err := op.client.FindImage(ctx, api.ImageRequest{System: system})
+	if api.CodeOf(err) == api.CodeNotFound {
+		return has, nil
+	}
+	return has, err
 }
 
 func (op *operation) checkSupport(has api.ImageReply) error {

@@ -155,7 +155,7 @@ func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(
 
 // needsYes returns a usage error if a command would have to ask and cannot. Commands call it before they begin any work.
 func (c *console) needsYes(yes bool, command string) error {
-	if yes || c.canAsk && !c.json {
+	if yes || !c.cannotAsk() {
 		return nil
 	}
 	return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", command)

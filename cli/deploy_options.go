@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
@@ -129,8 +128,8 @@ func (op *operation) checkOptionsOfModel(ctx context.Context) error {
 	if o.newFeature() == "" {
 		return nil
 	}
-	has, err := op.client.FindImage(ctx, api.ImageRequest{System: op.req.System})
-	if err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+	has, err := op.askSupport(ctx, op.req.System)
+	if err != nil {
 		return err
 	}
 	return op.checkSupport(has)

@@ -57,6 +57,11 @@ func (op *operation) takeDown(ctx context.Context) error {
 	case op.deleteState && status.Generation > 0:
 		return op.deleteKeptData(ctx, label.Set{Services: status.Labels})
 	}
+	return op.nothingRuns(status)
+}
+
+// nothingRuns ends a command that has no service to act on.
+func (op *operation) nothingRuns(status api.Status) error {
 	op.sayf("Nothing runs as system %s.", op.req.System)
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
 }

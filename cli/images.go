@@ -42,9 +42,9 @@ func newImagesCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows = slices.DeleteFunc(rows, func(row api.ServiceImage) bool {
-				return len(args) > 0 && !slices.Contains(clusterNames(args), row.Service)
-			})
+			if named := clusterNames(args); len(named) > 0 {
+				rows = slices.DeleteFunc(rows, func(row api.ServiceImage) bool { return !slices.Contains(named, row.Service) })
+			}
 			if !o.noCheck && !o.quiet && o.format == tableFormat {
 				c.checkImages(cmd.Context(), client, rows, o)
 			}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -98,7 +97,7 @@ func (op *operation) forgetPulledImages() {
 	}
 	maps.DeleteFunc(op.pulled.byService, func(service string, pulled pulledImage) bool {
 		for key, id := range op.req.Packages {
-			if name, _, _ := strings.Cut(key, "@"); name == service && id != pulled.Replaces {
+			if name, _ := config.SplitPackageKey(key); name == service && id != pulled.Replaces {
 				return true
 			}
 		}

@@ -138,7 +138,7 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 	if err := c.connect(); err != nil {
 		return err
 	}
-	e, answers := effectOf(cmd), c.canAsk && !c.json && !isSet(cmd, "yes")
+	e, answers := effectOf(cmd), !c.cannotAsk() && !isSet(cmd, "yes")
 	_, isProject := new(composition).options(cmp.Or(c.dir, "."))
 	e.asInDocker = isProject && cmd.Name() == stopKind
 	choice := e.choose(c.canAsk, answers, false)

@@ -39,6 +39,12 @@ func PackageKey(service, system string) string {
 	return service + "@" + system
 }
 
+// SplitPackageKey is the inverse of PackageKey.
+func SplitPackageKey(key string) (service, system string) {
+	service, system, _ = strings.Cut(key, "@")
+	return service, system
+}
+
 // systems are the platforms that nodes can have.
 var systems = []string{"linux/386", "linux/amd64", "linux/arm", "linux/arm64", "linux/loong64", "linux/mips64le", "linux/ppc64le", "linux/riscv64", "linux/s390x"}
 

@@ -19,17 +19,22 @@ func FormatOf(source state.Source) state.SourceFormat {
 	if source.Format.Language != "" {
 		return source.Format
 	}
-	text, translated := source.Files[composeModel]
-	if !translated {
+	if !IsComposeProject(source) {
 		return state.SourceFormat{Language: state.LanguageHCL}
 	}
+	text := source.Files[composeModel]
 	return state.SourceFormat{Language: state.LanguageCompose, FirstTranslation: !bytes.HasPrefix(text, []byte(translationMark)),
 		SecondCopy: bytes.Contains(text, []byte(secondCopyMark))}
 }
 
-// IsComposeProject reports whether a model was translated from a Compose project.
+// IsComposeProject reports whether a model was translated from a Compose project. It does not search the model's text, because
+// the leader's loop and every query ask this.
 func IsComposeProject(source state.Source) bool {
-	return FormatOf(source).Language == state.LanguageCompose
+	if source.Format.Language != "" {
+		return source.Format.Language == state.LanguageCompose
+	}
+	_, translated := source.Files[composeModel]
+	return translated
 }
 
 // LastModel returns the intent with the model that a system runs or is about to run. If the system was taken down, that is the

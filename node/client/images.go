@@ -50,7 +50,7 @@ func (s *shipment) noteImage(svc *config.Service, pkg config.Package, k pack.Kno
 	version.Digest = cmp.Or(k.Said.Digest, version.Digest)
 	version.Version = cmp.Or(version.Version, image.DeclaredVersion(image.ParseName(version.Name), k.Said.Env, nil))
 	for key, id := range s.trees {
-		if service, _, _ := strings.Cut(key, "@"); service == svc.Name && id == k.Tree {
+		if service, _ := config.SplitPackageKey(key); service == svc.Name && id == k.Tree {
 			s.versions[key] = version
 		}
 	}

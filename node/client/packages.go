@@ -87,7 +87,7 @@ func (s *shipment) keep(ctx context.Context, svc *config.Service, trees map[stri
 	maps.Copy(s.trees, trees)
 	for _, pkg := range svc.Packages {
 		for key, id := range trees {
-			if _, platform, _ := strings.Cut(key, "@"); !pkg.Image || platform == "" {
+			if _, platform := config.SplitPackageKey(key); !pkg.Image || platform == "" {
 				continue
 			}
 			has, err := s.API.FindImage(ctx, api.ImageRequest{System: s.system, Service: svc.Name, Tree: id})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -45,7 +46,7 @@ func (n *Server) listImages(ctx context.Context, s *state.State, system string) 
 	images := plan.ImagesOf(ParseModel, s, in)
 	rows := []api.ServiceImage{}
 	for _, key := range state.SortedKeys(images) {
-		service, platform, _ := strings.Cut(key, "@")
+		service, platform := config.SplitPackageKey(key)
 		if platform == "" || slices.Contains(in.Excluded, service) { // the key without a platform repeats one of the others
 			continue
 		}

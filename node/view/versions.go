@@ -59,7 +59,7 @@ func imageNames(parse config.Parser, s *state.State, system string) map[packageO
 	for _, number := range []uint64{sys.Settled, sys.Intent} {
 		in, _ := s.Intent(system, number)
 		for key, version := range plan.ImagesOf(parse, s, in) {
-			service, _, _ := strings.Cut(key, "@")
+			service, _ := config.SplitPackageKey(key)
 			name, _, _ := strings.Cut(version.Name, "@") // a digest would fill the line
 			names[packageOf{service, in.Packages[key]}] = name
 		}

@@ -3,7 +3,6 @@ package compose
 import (
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -70,7 +69,7 @@ func (t *translator) remember(path, content string) string {
 func (t *translator) keepPackages(service string) bool {
 	trees := map[string]string{}
 	for key, id := range t.project.deployed.Packages {
-		if name, _, _ := strings.Cut(key, "@"); name == service {
+		if name, _ := config.SplitPackageKey(key); name == service {
 			trees[key] = id
 		}
 	}
