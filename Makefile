@@ -153,7 +153,7 @@ machines: soak-machines ## three systemd machines over SSH: node add and its fau
 compose-apps: soak-apps soak-docker ## WordPress, Gitea and Node-RED through updates, faults and restores; three projects move in from Docker
 h2spec: soak-h2spec ## check the HTTP/2 of the ingress with h2spec
 
-# The servers beside Debian's that docs/guides/DATABASES.md calls tested, as module:conda-forge packages.
+# The servers beside Debian's that docs/models/DATABASES.md calls tested, as module:conda-forge packages.
 SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgresql=18 \
   mysql:mysql-server=8.0,mysql-client=8.0 mysql:mysql-server=8.4,mysql-client=8.4 mysql:mysql-server=9,mysql-client=9 \
   redis:redis-server=8 redis:valkey-server=9

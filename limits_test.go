@@ -83,7 +83,7 @@ func usesOf(f *ast.File, library string) (uses []string) {
 // TestLimitsAreDocumented compares each row of the table with the constants that it names.
 func TestLimitsAreDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("docs/reference/LIMITS.md")
+	page, err := os.ReadFile("docs/appendix/LIMITS.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,10 +83,10 @@ func TestDocsComposeFiles(t *testing.T) {
 	}
 }
 
-// TestTypesAreDocumented compares the table of docs/reference/TYPES.md with that of the types: their settings and outputs.
+// TestTypesAreDocumented compares the table of docs/models/TYPES.md with that of the types: their settings and outputs.
 func TestTypesAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join("..", "docs", "reference", "TYPES.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "models", "TYPES.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestTypesAreDocumented(t *testing.T) {
 	for _, name := range types.Names() {
 		typ := types.Of(name)
 		if got, want := rows[name], fmt.Sprint([2][]string{typ.SettingNames(), typ.OutputNames()}); got != want {
-			t.Errorf("type %s has the settings and outputs %s, and docs/reference/TYPES.md says %s", name, want, got)
+			t.Errorf("type %s has the settings and outputs %s, and docs/models/TYPES.md says %s", name, want, got)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (f *initFlags) register(cmd *cobra.Command) {
 func (f *initFlags) complete(cmd *cobra.Command) error {
 	switch f.Database = f.database != ""; {
 	case f.Database && f.database != "postgresql" && f.database != "postgres":
-		return usagef("use postgresql; docs/guides/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
+		return usagef("use postgresql; docs/models/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
 	case !f.Database && cmd.Flags().Changed("replicas"):
 		return usagef("add --database postgresql; for more instances of the program, see instances in the model", "--replicas are those of a database")
 	case !f.Database:

@@ -17,7 +17,7 @@ import (
 //soak:guides
 func TestTutorial(t *testing.T) {
 	soak.Only(t)
-	followTutorial(newGuideLab(t, "shop.example.org").read("docs/start/TUTORIAL.md"))
+	followTutorial(newGuideLab(t, "shop.example.org").read("docs/models/TUTORIAL.md"))
 }
 
 func followTutorial(r *guideReader) {

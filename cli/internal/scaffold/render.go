@@ -14,7 +14,7 @@ import (
 
 const (
 	frame = `# How Isonomia runs this project: a guess of isonomia init, for you to edit.
-# Isonomia's docs/reference/MODEL.md describes the language.
+# Isonomia's docs/models/MODEL.md describes the language.
 
 # system = %[1]q # keeps it apart from other projects in the cluster
 

@@ -102,7 +102,7 @@ func Detect(files fs.FS, dirName string, opts Options) Guess {
 		g.note("The program gets its database in $DATABASE_URL.")
 	}
 	if opts.Database && g.migrate == "" {
-		g.note("No migration was found. To add one, see docs/guides/MIGRATIONS.md.")
+		g.note("No migration was found. To add one, see docs/models/MIGRATIONS.md.")
 	}
 	return *g
 }
