@@ -115,6 +115,7 @@ func flagsAt(known *pflag.FlagSet, args []string) (flags []*pflag.Flag, length i
 	}
 	for length := 1; length <= min(2, len(args)); length++ {
 		scratch := pflag.NewFlagSet("", pflag.ContinueOnError)
+		scratch.Usage = func() {} // pflag would print the flags when it meets --help
 		scratch.AddFlagSet(known)
 		flags = nil
 		collect := func(f *pflag.Flag, _ string) error {
