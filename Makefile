@@ -83,6 +83,9 @@ check: ## formatting, vet, the architecture
 	go vet ./...
 	go test -vet off -skip $(LONG) .
 
+generate: ## rewrite openapi.json and the manual's tables, which tests generate from the code
+	go test -vet off -run '(Is|Are)Documented$$' $$(git grep -l 'testkit.CheckGenerated(t\|^func TestLanguageIsDocumented' '*_test.go' | xargs dirname | sort -u | sed 's|^|./|') -update
+
 lint: dashboard-lint ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
 	@$(INSTALL) golangci-lint
 	golangci-lint run --new-from-rev 85000fe ./...

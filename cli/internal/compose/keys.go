@@ -20,7 +20,7 @@ const (
 	refused  verdict = "refused"
 )
 
-// rule is a row of the table in docs/reference/COMPOSE.md. Unless its keys work, it also covers all keys below them.
+// rule is a row of the table in docs/appendix/COMPOSE-KEYS.md. Unless its keys work, it also covers all keys below them.
 type rule struct {
 	parent  string // with a final dot; * is a name
 	keys    string
@@ -37,7 +37,7 @@ var rules = []rule{
 	{"", "models", refused, "Run the model's server as a service.", ""},
 	{"include.", "path env_file project_directory", works, "Local files only.", ""},
 
-	{inService, "image build platform pull_policy extends profiles", works, "See [pull_policy](#pull_policy).", ""},
+	{inService, "image build platform pull_policy extends profiles", works, "See [pull_policy](../reference/COMPOSE.md#pull_policy).", ""},
 	{inService, "command entrypoint environment env_file working_dir user group_add umask init tty", works, "", ""},
 	{inService, "depends_on healthcheck restart stop_signal stop_grace_period deploy scale", works, "", ""},
 	{inService, "ports expose networks links container_name hostname extra_hosts", works, "", ""},
@@ -101,7 +101,7 @@ var rules = []rule{
 	{inService + "volumes.volume.", "nocopy subpath", works, "", ""},
 	{inService + "volumes.volume.", "labels", noEffect, "Nothing reads labels.", ""},
 
-	{"volumes.*.", "name external", works, "They name Docker's volume from which the data [come in](#moving-in). Here a volume belongs to one system, and is called volume-KEY.", ""},
+	{"volumes.*.", "name external", works, "They name Docker's volume from which the data [come in](../reference/COMPOSE.md#moving-in). Here a volume belongs to one system, and is called volume-KEY.", ""},
 	{"volumes.*.external.", "name", works, "", ""},
 	{"volumes.*.", "labels", noEffect, "Nothing reads labels.", ""},
 	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume stands for the path in `device`. Others are refused.", ""},

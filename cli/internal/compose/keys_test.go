@@ -4,15 +4,16 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"os"
 	"path"
 	"strings"
 	"testing"
 
 	"github.com/compose-spec/compose-go/v2/schema"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-var update = flag.Bool("update", false, "write the table of docs/reference/COMPOSE.md")
+var update = flag.Bool("update", false, "write the table of docs/appendix/COMPOSE-KEYS.md")
 
 // schemaKeys adds the keys of a JSON schema, but for those below a key that does not work.
 func schemaKeys(node any, parent string, definitions map[string]any, found map[string]bool) {
@@ -65,14 +66,8 @@ func TestEveryKeyHasARule(t *testing.T) {
 
 func TestKeysAreDocumented(t *testing.T) {
 	t.Parallel()
-	const page, head = "../../../docs/reference/COMPOSE.md", "| in | keys | | note |\n|---|---|---|---|\n"
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, _, _ := strings.Cut(string(text), head)
 	var want strings.Builder
-	want.WriteString(before + head)
+	want.WriteString("| in | keys | | note |\n|---|---|---|---|\n")
 	for _, r := range rules {
 		in, note := map[string]string{"": "the file", inService: "a service"}[r.parent], r.note
 		if in == "" {
@@ -83,11 +78,5 @@ func TestKeysAreDocumented(t *testing.T) {
 		}
 		fmt.Fprintf(&want, "| %s | `%s` | %s | %s |\n", in, strings.ReplaceAll(r.keys, " ", "` `"), r.verdict, note)
 	}
-	if *update {
-		if err := os.WriteFile(page, []byte(want.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if want.String() != string(text) {
-		t.Error("the table is old: go test ./cli/internal/compose -run TestKeysAreDocumented -update")
-	}
+	testkit.CheckGenerated(t, "../../../docs/appendix/COMPOSE-KEYS.md", testkit.GeneratedTables, want.String(), *update)
 }

@@ -168,7 +168,7 @@ var Blocks = byName(
 		{"freeze", "pause a program for a snapshot, instead of restarting it", `true`, "only with `second_copy` and without `every`"},
 		{"second_copy", "keep a [recent copy](../guides/STATE.md#the-second-copy) on another manager, if one has room", `true`, "`false`; `true` in a new Compose project"},
 		{"offsite", "`false`: keep the data out of backups on remotes", `false`, "`true`"},
-		{"at_upgrade", "`true`: an update that could damage the data fails without a snapshot of them. `false`: none is taken", `true`, "one is taken [if it costs little](SNAPSHOTS.md#before-an-upgrade)"},
+		{"at_upgrade", "`true`: an update that could damage the data fails without a snapshot of them. `false`: none is taken", `true`, "one is taken [if it costs little](../reference/SNAPSHOTS.md#before-an-upgrade)"},
 		{"mirror", "keep every write [on a second node](../guides/MIRROR.md), which goes on if the first dies", `true`, "`false`"},
 		{"strict", "with `mirror`: writes wait while there is no second node", `true`, "`false`"},
 		{"mirror_free", "with `mirror`: how much room to keep free on its disk", `"20GiB"`, "up to 4 GiB, if both nodes can spare that"},

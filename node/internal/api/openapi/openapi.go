@@ -1,4 +1,4 @@
-// Package openapi generates the OpenAPI document and the route tables of docs/reference/API.md. It reads doc comments from the
+// Package openapi generates the OpenAPI document. It reads doc comments from the
 // source tree, so only tests use it; the program embeds the result.
 //
 // The document is OpenAPI 3.0, which more generators read than 3.1.

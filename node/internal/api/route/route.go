@@ -1,5 +1,5 @@
-// Package route describes a request of the public API. The server's mux, the OpenAPI document and the tables of
-// docs/reference/API.md are all made from these descriptions.
+// Package route describes a request of the public API. The server's mux and the OpenAPI document are
+// both made from these descriptions.
 package route
 
 import (

@@ -92,7 +92,7 @@ type collector struct {
 	samples []prometheus.Metric
 }
 
-// definition is a row of the table in docs/reference/METRICS.md.
+// definition is a row of the table in docs/appendix/METRIC-NAMES.md.
 type definition struct {
 	name, help string
 	labels     []string

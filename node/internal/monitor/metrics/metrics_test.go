@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
@@ -20,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of docs/reference/METRICS.md")
+var update = flag.Bool("update", false, "rewrite the table of docs/appendix/METRIC-NAMES.md")
 
 const root = "../../../../"
 
@@ -34,8 +35,7 @@ func read(t *testing.T, name string) string {
 }
 
 func TestMetricsAreDocumented(t *testing.T) {
-	const page, rule = "docs/reference/METRICS.md", "|---|---|---|\n"
-	c, table := &collector{}, ""
+	c, table := &collector{}, "| name | labels | meaning |\n|---|---|---|\n"
 	(&Node{State: &state.State{}}).collect(c)
 	(&Cluster{State: &state.State{}}).collect(c)
 	for _, d := range c.defined {
@@ -44,13 +44,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 		table += fmt.Sprintf("| `%s` | %s | %s |\n", d.name, strings.Join(d.labels, ", "), d.help)
 	}
-	if prose, have, _ := strings.Cut(read(t, page), rule); *update {
-		if err := os.WriteFile(root+page, []byte(prose+rule+table), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if have != table {
-		t.Errorf("%s is outdated: run this test with -update", page)
-	}
+	testkit.CheckGenerated(t, root+"docs/appendix/METRIC-NAMES.md", testkit.GeneratedTables, table, *update)
 	examples := read(t, "examples/monitoring/rules.yml") + read(t, "examples/monitoring/grafana.json")
 	for _, name := range regexp.MustCompile(prefix+`\w+`).FindAllString(examples, -1) {
 		if !strings.Contains(table, "`"+name+"`") {
