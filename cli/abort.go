@@ -11,8 +11,10 @@ import (
 func newAbortCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: deployKind}
 	cmd := &cobra.Command{
-		Use:               "abort",
-		Short:             "Stop the running deployment and go back to what ran before",
+		Use:   "abort",
+		Short: "Cancel the running deployment and roll it back",
+		Long: "Cancel the deployment that is in progress, and roll back to what ran before that deployment. The command waits until the\n" +
+			"rollback has finished.",
 		Example:           "  isonomia abort\n  isonomia abort --no-wait --system staging",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -24,8 +26,8 @@ func newAbortCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &op.req.System)
-	cmd.Flags().BoolVar(&op.noWait, "no-wait", false, "return at once, without waiting for the end")
-	cmd.Flags().DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION` (default: wait until it ends)")
+	cmd.Flags().BoolVar(&op.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")
+	cmd.Flags().DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION` (default: wait until the rollback has finished)")
 	return cmd
 }
 

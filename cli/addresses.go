@@ -12,8 +12,10 @@ import (
 
 func newAddressesCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:               "addresses",
-		Short:             "List the floating addresses, and the public addresses of nodes",
+		Use:   "addresses",
+		Short: "List floating IP addresses and the public addresses of nodes",
+		Long: "List the IP addresses at which clients reach the cluster's ingress, which is its built-in reverse proxy. A floating address\n" +
+			"moves between nodes. A node's public address always belongs to that node, and is used in DNS records.",
 		Example:           "  isonomia addresses",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -23,7 +25,7 @@ func newAddressesCommand(c *console) *cobra.Command {
 	}
 	cmd.AddCommand(newAddAddressCommand(c), &cobra.Command{
 		Use:               "remove ADDRESS",
-		Short:             "Remove an address",
+		Short:             "Remove a floating address or a node's public address",
 		Example:           "  isonomia addresses remove 192.168.1.50",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -38,12 +40,15 @@ func newAddAddressCommand(c *console) *cobra.Command {
 	var req api.AddressRequest
 	cmd := &cobra.Command{
 		Use:   "add ADDRESS (--floating [-- HOOK...] | --on NODE)",
-		Short: "Allow a floating address, or state where visitors reach a node",
-		Long: "With --floating, an ingress may name the address in floating_addresses. It then goes to a node that can serve, which\n" +
-			"announces it in its network. If a provider routes the address, give a hook: the leader calls it with the address and\n" +
-			"the name of the node. Every manager needs that program, and every node can read the command.\n\n" +
-			"With --on, the DNS records that the cluster keeps lead to this address for that node. A manager needs that if its\n" +
-			"address in the mesh is not the one for visitors. A worker gets no record without it.",
+		Short: "Add a floating IP address, or the public address of a node",
+		Long: "With --floating, add an IP address that moves between nodes. An ingress (a host published through the built-in reverse\n" +
+			"proxy) can then list the address in floating_addresses. Isonomia assigns the address to a node that can serve the ingress,\n" +
+			"and that node announces the address on its local network.\n\n" +
+			"If your provider routes the address, also give a hook, which is a program that assigns the address at the provider. The\n" +
+			"leader calls the hook with the address and the name of the node. The program must be installed on every manager, and every\n" +
+			"node can read the hook's command line.\n\n" +
+			"With --on, set the public address of a node, which the cluster uses in the DNS records that it manages. A manager needs this\n" +
+			"setting if clients reach it at a different address than other nodes do. A worker gets no DNS record without this setting.",
 		Example: "  isonomia addresses add 192.168.1.50 --floating\n" +
 			"  isonomia addresses add 203.0.113.5 --floating -- /opt/assign-address\n" +
 			"  isonomia addresses add 203.0.113.9 --on n4",
@@ -51,15 +56,15 @@ func newAddAddressCommand(c *console) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if len(args) > 1 && cmd.ArgsLenAtDash() != 1 {
-				return usagef("add one address at a time, and put -- before a hook", "there is more than one argument")
+				return usagef("add one address at a time, and put -- before the command of a hook", "too many arguments: expected one address")
 			}
 			req.Address, req.Hook = args[0], args[1:]
 			return c.printAddresses(client.AddAddress(cmd.Context(), req))
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Floating, "floating", false, "the address moves between nodes")
-	cmd.Flags().StringVar(&req.Node, "on", "", "the address leads to `NODE`")
-	cmd.Flags().StringSliceVar(&req.Systems, "for", nil, "only these `SYSTEMS` may use a floating address")
+	cmd.Flags().BoolVar(&req.Floating, "floating", false, "add a floating address, which moves between nodes")
+	cmd.Flags().StringVar(&req.Node, "on", "", "add the address as the public address of `NODE`")
+	cmd.Flags().StringSliceVar(&req.Systems, "for", nil, "allow only these `SYSTEMS` to use the floating address")
 	cmd.Flags().StringVar(&req.User, "user", "", "run the hook as `USER` (default: nobody)")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	return cmd
@@ -72,7 +77,7 @@ func (c *console) printAddresses(all []api.Address, err error) error {
 	case c.json:
 		return printList(c, all)
 	case len(all) == 0:
-		_, err = fmt.Fprint(c.out, c.nothing("There are no addresses. To add one: isonomia addresses add --help\n"))
+		_, err = fmt.Fprint(c.out, c.nothing("No floating or public addresses are configured. To add one: isonomia addresses add --help\n"))
 		return err
 	}
 	var rows [][]string
@@ -95,9 +100,10 @@ func newAdoptCommand(c *console) *cobra.Command {
 	var req api.AdoptRequest
 	cmd := &cobra.Command{
 		Use:   "adopt HOST",
-		Short: "Replace the foreign DNS records of a host",
-		Long: "Have the cluster replace the A, AAAA and CNAME records that a host has now, and that are not its own: those of a former\n" +
-			"server, or of a cluster that was lost. They go once a node can serve the host. isonomia ingress shows them before.",
+		Short: "Replace a host's DNS records that the cluster did not create",
+		Long: "Allow the cluster to replace the existing A, AAAA and CNAME records of a host. Use this command for foreign records, which\n" +
+			"are records that this cluster did not create, such as those of a former server or of a lost cluster.\n\n" +
+			"The records are replaced as soon as a node can serve the host. To see the records first, run isonomia ingress.",
 		Example:           "  isonomia ingress adopt shop.example.org --system shop",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -107,14 +113,14 @@ func newAdoptCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			text := oneLine(done.Host) + " has no foreign records.\n"
+			text := oneLine(done.Host) + " has no foreign records (DNS records that this cluster did not create).\n"
 			if len(done.Replaced) > 0 {
-				text = oneLine(fmt.Sprintf("%s led to %s. Once a node can serve it, it leads to the cluster.", done.Host, strings.Join(done.Replaced, ", "))) + "\n"
+				text = oneLine(fmt.Sprintf("The DNS records of %s pointed to %s. They will point to the cluster as soon as a node can serve the host.", done.Host, strings.Join(done.Replaced, ", "))) + "\n"
 			}
 			return c.printEither(done, text)
 		}),
 	}
-	cmd.Flags().BoolVarP(&req.Confirmed, "yes", "y", false, "go ahead even if the host loses its last public IPv4 or IPv6 address")
+	cmd.Flags().BoolVarP(&req.Confirmed, "yes", "y", false, "continue even if the host loses its last public IPv4 or IPv6 address")
 	systemFlag(cmd, &req.System)
 	return cmd
 }

@@ -19,7 +19,8 @@ const (
 	scaleKind   = api.KindScale
 )
 
-const allServices = "Without a service, the command acts on all services of the project in the current directory, or of --system."
+const allServices = "If you name no service, the command acts on all services of the Compose project in the current directory, or of the project\n" +
+	"that --system names."
 
 func (op *operation) adjusts() bool {
 	return slices.Contains([]string{runKind, restartKind, stopKind, startKind, scaleKind}, op.kind)
@@ -56,7 +57,7 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 // chooseAllServices makes a command without services act on the whole system, as in Docker. nothing is true if no service fits.
 func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err error) {
 	if !cmd.Flags().Changed("system") { // in a wrong directory, the default system would be hit
-		return false, usagef("for all services, run it in the project's directory, or add --system NAME", "%s needs a service", cmd.Name())
+		return false, usagef("to act on all services, run the command in the project's directory, or add --system NAME", "%s needs a service name", cmd.Name())
 	}
 	status, err := op.client.Status(cmd.Context(), op.req.System, false)
 	if err != nil {
@@ -72,7 +73,7 @@ func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err er
 	case len(op.req.Services) > 0:
 		return false, nil
 	case op.kind == startKind:
-		return true, &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy it: isonomia up"}
+		return true, &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy the project: isonomia up"}
 	}
 	return true, op.nothingRuns(status)
 }
@@ -81,18 +82,19 @@ func newRestartCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: restartKind}
 	return op.adjustment(&cobra.Command{
 		Use:   "restart [SERVICE[@NODE]...]",
-		Short: "Restart a service, without an interruption where possible",
-		Long: "Restart a service on all of its nodes, or on one of them. This works like an upgrade: the new instance\n" +
-			"starts beside the old one, which stops once the new one has been healthy for some seconds. If the new one fails, the\n" +
-			"old one keeps running.\n\n" +
-			"A service that has data of its own, or of which only one may run, stops first, and its clients wait.\n\n" + allServices,
+		Short: "Restart services, without an interruption where possible",
+		Long: "Restart a service on all of its nodes, or on one node with SERVICE@NODE. A restart works like an update. The new instance\n" +
+			"starts beside the old instance, and the old instance stops once the new one has been healthy for a few seconds. If the new\n" +
+			"instance fails, the old instance keeps running.\n\n" +
+			"A service that has its own data, or that must never run twice, is stopped before its new instance starts. Its clients wait\n" +
+			"during that time.\n\n" + allServices,
 		Example: "  isonomia restart web\n  isonomia restart web@n2 --why 'too much memory'",
 	}, func(args []string) error {
 		op.req.Services = nil
 		for _, arg := range args {
 			service, node, _ := strings.Cut(arg, "@")
 			if node != "" && len(args) > 1 {
-				return usagef("restart the others with a second command", "only a single service can be restarted on one node")
+				return usagef("restart the other services with a second command", "SERVICE@NODE cannot be combined with other services: only a single service can be restarted on one node")
 			}
 			op.req.Services = append(op.req.Services, service)
 			op.req.Node = node
@@ -105,13 +107,13 @@ func newStopCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: stopKind}
 	cmd := op.adjustment(&cobra.Command{
 		Use:   "stop [SERVICE...]",
-		Short: "Stop a service until it is started again",
-		Long: "Stop a service. It keeps its node, ports and data, and stays stopped until isonomia start or up, or until a deployment\n" +
-			"changes it, whatever happens to nodes meanwhile.\n\n" +
-			"Services that depend on it stop as well. In that case the command asks for confirmation.\n\n" + allServices,
-		Example: "  isonomia stop web\n  isonomia stop db --yes   # and all that depend on it",
+		Short: "Stop services until you start them again",
+		Long: "Stop a service. The service keeps its node, its ports and its data. It stays stopped, even if nodes fail or reboot, until\n" +
+			"you run isonomia start or isonomia up, or until a deployment changes the service.\n\n" +
+			"Services that depend on the stopped service are stopped as well. In that case the command asks for confirmation.\n\n" + allServices,
+		Example: "  isonomia stop web\n  isonomia stop db --yes   # also stops the services that depend on db",
 	}, op.services)
-	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -119,8 +121,8 @@ func newStartCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: startKind}
 	return op.adjustment(&cobra.Command{
 		Use:     "start [SERVICE...]",
-		Short:   "Start a service that was stopped",
-		Long:    "Start a service that isonomia stop has stopped, and those that it depends on.\n\n" + allServices,
+		Short:   "Start services that were stopped",
+		Long:    "Start a service that was stopped with isonomia stop. The services that it depends on are started too.\n\n" + allServices,
 		Example: "  isonomia start web",
 	}, op.services)
 }
@@ -130,8 +132,8 @@ func newScaleCommand(c *console) *cobra.Command {
 	return op.adjustment(&cobra.Command{
 		Use:   "scale SERVICE NUMBER",
 		Short: "Change how many instances of a service run",
-		Long: "Change on how many nodes a service runs. The next deployment goes back to the\n" +
-			"number in its model.",
+		Long: "Change the number of nodes on which a service runs. The change is temporary: the next deployment returns to the number in\n" +
+			"the Compose file or HCL model.",
 		Example: "  isonomia scale web 3",
 		Args:    between(2, 2),
 	}, func(args []string) error {

@@ -48,12 +48,15 @@ func newAgentCommand(c *console) *cobra.Command {
 	f := &agentFlags{}
 	cmd := &cobra.Command{
 		Use:   "agent (--bootstrap | --join HOST:PORT --token-file FILE)",
-		Short: "Run this machine's node",
-		Long: "Run this machine's node until SIGTERM or Ctrl-C.\n\n" +
-			"Start the first node of a cluster with --bootstrap, and every other node with --join and a token. Later starts need\n" +
-			"neither: the data directory remembers the cluster.\n\n" +
-			"When the agent stops, services keep running, and the next agent finds them: nothing moves if it is back within a minute, or\n" +
-			"--back-within. When the machine is being switched off, or on SIGPWR, or with --stop-services, they stop too and start elsewhere.",
+		Short: "Run the agent, which makes this machine a node",
+		Long: "Run the agent, which is the Isonomia process that makes this machine a node of a cluster. The agent runs until it receives\n" +
+			"SIGTERM or you press Ctrl-C. To install and start agents over ssh instead, use isonomia node add.\n\n" +
+			"Start the first node of a cluster with --bootstrap. Start every other node with --join and a join token. Later starts need\n" +
+			"neither flag, because the data directory records which cluster the node belongs to.\n\n" +
+			"When the agent stops, the node's services keep running, and the next agent resumes control of them. No service moves to\n" +
+			"another node if the agent is running again within one minute, or within the time set by --back-within.\n\n" +
+			"In three cases the services stop with the agent and start on other nodes: when the machine is shutting down, when the agent\n" +
+			"receives SIGPWR, and when the agent runs with --stop-services.",
 		Example: "  isonomia agent --bootstrap\n" +
 			"  isonomia agent --join 10.0.0.1:7878 --token-file token.txt\n" +
 			"  isonomia agent --advertise 10.0.0.2:7878 --attribute zone=a\n" +
@@ -72,38 +75,38 @@ func newAgentCommand(c *console) *cobra.Command {
 func (f *agentFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.data, "data", node.DefaultDir(), "`DIR` for the node's data")
-	flags.StringVar(&f.bind, "bind", "0.0.0.0:7878", "`HOST:PORT` to listen on, UDP; 0.0.0.0 includes IPv6")
-	flags.StringVar(&f.advertise, "advertise", "", "`HOST:PORT` at which other nodes reach this one (default: the address of the default route at the first start)")
+	flags.StringVar(&f.bind, "bind", "0.0.0.0:7878", "UDP `HOST:PORT` to listen on for other nodes; 0.0.0.0 includes IPv6")
+	flags.StringVar(&f.advertise, "advertise", "", "`HOST:PORT` at which other nodes reach this node (default: the address of the default route at the first start)")
 	flags.StringVar(&f.name, "name", "", "`NAME` under which the node joins; it cannot be changed later (default: the host name)")
-	flags.StringVar(&f.config, "config", "", "HCL `FILE` with these settings, and attributes = { ... }; flags have precedence")
-	flags.BoolVar(&f.bootstrap, "bootstrap", false, "create a new cluster, with this node as the first")
-	flags.DurationVar(&f.certLife, "cert-life", 0, "with --bootstrap: `DURATION` for which nodes' certificates are valid; they are renewed after half of it (default 168h)")
+	flags.StringVar(&f.config, "config", "", "read these settings, and attributes = { ... }, from this HCL `FILE`; flags take precedence")
+	flags.BoolVar(&f.bootstrap, "bootstrap", false, "create a new cluster, with this machine as its first node")
+	flags.DurationVar(&f.certLife, "cert-life", 0, "with --bootstrap: `DURATION` for which the certificates of nodes are valid; they are renewed after half that time (default 168h)")
 	flags.StringArrayVar(&f.join, "join", nil, "`HOST:PORT` of any node of the cluster to join (repeatable)")
-	flags.StringVar(&f.token, "token", "", "`TOKEN` for --join; other users can see it here, so prefer --token-file")
+	flags.StringVar(&f.token, "token", "", "join `TOKEN` for --join; other users of this machine can see command lines, so prefer --token-file")
 	flags.StringVar(&f.tokenFile, "token-file", "", "`FILE` with the token for --join (or set $ISONOMIA_TOKEN)")
-	flags.StringToStringVar(&f.attributes, "attribute", nil, "`NAME=VALUE`, an attribute that models can use for placement (repeatable)")
+	flags.StringToStringVar(&f.attributes, "attribute", nil, "`NAME=VALUE`, an attribute of this node that placement rules can refer to (repeatable)")
 	flags.Lookup("attribute").DefValue = "" // not "[]"
-	flags.BoolVar(&f.allowRoot, "allow-root", false, "let services run as root on this node, if their model says so")
-	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "let services have the capability `NAME`, such as NET_RAW, if their model says so (repeatable)")
-	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
-	flags.StringSliceVar(&f.allowOwners, "allow-owners", nil, "let containers mount paths below `DIR` with this machine's user ids, also root's (repeatable)")
+	flags.BoolVar(&f.allowRoot, "allow-root", false, "allow services that request it to run as root on this node")
+	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "allow services that request it to have the Linux capability `NAME`, such as NET_RAW (repeatable)")
+	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "allow services to use host paths below `DIR`, in mounts and in targetDir (repeatable)")
+	flags.StringSliceVar(&f.allowOwners, "allow-owners", nil, "allow containers to mount paths below `DIR` with this machine's own user ids, including root (repeatable)")
 	_ = cmd.MarkFlagDirname("allow-owners")
-	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on `[HOST]:PORT`, TCP, to holders of API tokens (default: off)")
-	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "a further host `NAME` or IP address under which clients reach --https (repeatable)")
-	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and its chain, reloaded when it changes (default: the cluster signs one)")
+	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on TCP `[HOST]:PORT`, to clients that have an API token (default: off)")
+	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "an additional host `NAME` or IP address at which clients reach --https (repeatable)")
+	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and chain for --https, reloaded when it changes (default: a certificate signed by the cluster)")
 	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
-	flags.StringSliceVar(&f.allowUpstreams, "allow-upstream", nil, "let ingresses lead to the server `HOST[:PORT]`, or to a network such as 192.168.1.0/24 (repeatable)")
-	flags.StringVar(&f.ingressAddress, "ingress-address", "", "the only IP `ADDRESS` on which ingresses are served (default: all)")
-	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses are served by HTTP (default 80; 8080 without the right to bind that)")
-	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "`PORT` on which ingresses are served by HTTPS, TCP and UDP (default 443; 8443 without the right to bind that)")
+	flags.StringSliceVar(&f.allowUpstreams, "allow-upstream", nil, "allow ingresses to forward requests to the external server `HOST[:PORT]`, or to a network such as 192.168.1.0/24 (repeatable)")
+	flags.StringVar(&f.ingressAddress, "ingress-address", "", "serve ingresses only on this IP `ADDRESS` (default: all addresses)")
+	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses serve HTTP (default 80, or 8080 if the agent may not bind port 80)")
+	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "TCP and UDP `PORT` on which ingresses serve HTTPS (default 443, or 8443 if the agent may not bind port 443)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
-	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "`LINES` a second that are kept of a service's stdout, and of its stderr (default 10000)")
-	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "`LINES` that a service may write at once, before that rate applies (default 200000)")
-	flags.StringVar(&f.serviceLog.Size, "service-log-size", "", "`SIZE` of each service's log; the oldest lines are deleted (default 128MiB)")
+	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "maximum number of `LINES` per second that are logged from a service's stdout, and from its stderr (default 10000)")
+	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "number of `LINES` that a service may write in a burst before --service-log-rate applies (default 200000)")
+	flags.StringVar(&f.serviceLog.Size, "service-log-size", "", "maximum `SIZE` of each service's log; the oldest lines are deleted (default 128MiB)")
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")
-	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before it moves the node's services; 0: do not wait")
-	flags.BoolVar(&f.rejoin, "rejoin", false, "return to the cluster that this node has left")
-	flags.BoolVar(&f.prepare, "prepare", false, "keep --bootstrap, --join with its token, or --rejoin for the next start only, and exit")
+	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before moving the node's services; 0 means do not wait")
+	flags.BoolVar(&f.rejoin, "rejoin", false, "rejoin the cluster that this node has left")
+	flags.BoolVar(&f.prepare, "prepare", false, "save --bootstrap, --join with its token, or --rejoin for the agent's next start only, and exit")
 	flags.BoolVar(&f.printUnit, "print-unit", false, "print a systemd unit with these flags, prepare its first start, and exit")
 	for _, name := range []string{"config", "token-file", "https-cert", "https-key"} {
 		_ = cmd.MarkFlagFilename(name)
@@ -153,10 +156,10 @@ func (f *agentFlags) check(c *console) error {
 		return err
 	}
 	if f.bootstrap && len(f.join) > 0 {
-		return usagef("--bootstrap creates a new cluster, --join enters an existing one", "--bootstrap and --join cannot be used together")
+		return usagef("--bootstrap creates a new cluster, and --join joins an existing cluster", "--bootstrap and --join cannot be used together")
 	}
 	if f.certLife != 0 && !f.bootstrap {
-		return usagef("it is set once, when the cluster is created", "--cert-life needs --bootstrap")
+		return usagef("the lifetime of certificates is set only once, when the cluster is created", "--cert-life needs --bootstrap")
 	}
 	addresses := map[string][]string{"bind": {f.bind}, "join": f.join}
 	if f.advertise != "" {
@@ -180,7 +183,7 @@ func ownVersion() string { return node.Version }
 // agentHelpers returns the hidden commands that an agent starts.
 func agentHelpers() []*cobra.Command {
 	return []*cobra.Command{newKeeperCommand(), newProxyCommand(), newAcceptCommand(), newBuildSandboxCommand(),
-		newMirrorHelper(relay.Command, "Carry a mirror's writes to the other node", relay.Main),
+		newMirrorHelper(relay.Command, "Send a mirror's writes to the other node", relay.Main),
 		newMirrorHelper(syncer.Command, "Sync a mirrored disk", syncer.Main)}
 }
 
@@ -198,7 +201,7 @@ func newMirrorHelper(command, does string, run func(dataDir, name string) error)
 func newKeeperCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "keeper DIR [VERSION]",
-		Short:   "Hold the service processes of a node; started by the agent",
+		Short:   "Supervise the service processes of a node; started by the agent",
 		Example: "  isonomia keeper /var/lib/isonomia",
 		Hidden:  true,
 		Args:    cobra.RangeArgs(1, 2),
@@ -214,7 +217,7 @@ func newKeeperCommand() *cobra.Command {
 func newProxyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "proxy DIR",
-		Short:   "Carry the traffic between services, and serve ingresses; started by the keeper",
+		Short:   "Forward traffic between services, and serve ingresses; started by the keeper",
 		Example: "  isonomia proxy /var/lib/isonomia",
 		Hidden:  true,
 		Args:    cobra.ExactArgs(1),
@@ -244,7 +247,7 @@ func newAcceptCommand() *cobra.Command {
 func newBuildSandboxCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "build-sandbox",
-		Short:   "Become a build command in its namespaces; started by the agent",
+		Short:   "Run a build command in its own namespaces; started by the agent",
 		Example: "  isonomia build-sandbox",
 		Hidden:  true,
 		Args:    noArguments,

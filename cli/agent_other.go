@@ -18,18 +18,18 @@ func ownVersion() string { return version.Of(linkedVersion) }
 
 func agentHelpers() []*cobra.Command { return nil }
 
-const useLinux = "run it on a Linux machine, in a virtual machine or in WSL"
+const useLinux = "run this command on a Linux machine, in a virtual machine or in WSL"
 
 func newAgentCommand(*console) *cobra.Command {
-	return linuxOnly("agent", "Run this machine's node", useLinux+"; to use its cluster from here: isonomia login")
+	return linuxOnly("agent", "Run the agent of a node", useLinux+"; to use a cluster from this computer: isonomia login")
 }
 
 func newDevCommand(*console) *cobra.Command {
-	return linuxOnly("dev", "Run a whole cluster on this machine", useLinux+"; to check a model here: isonomia config check")
+	return linuxOnly("dev", "Run a whole cluster on this machine", useLinux+"; to check a Compose file or an HCL model on this computer: isonomia config check")
 }
 
 func newBackupFetchCommand(*console) *cobra.Command {
-	return linuxOnly("fetch", "Get a service's data from a remote", useLinux)
+	return linuxOnly("fetch", "Download a service's data from a backup", useLinux)
 }
 
 // linuxOnly returns a command that says what to do instead, whatever its arguments are.

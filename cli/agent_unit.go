@@ -31,7 +31,7 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 		if os.Geteuid() == 0 {
 			f.config = systemConfig
 		} else if f.prepare {
-			return usagef("use sudo, or name your own directory with --data", "the agent of this machine runs as root")
+			return usagef("use sudo, or specify a data directory of your own with --data", "--prepare needs root, because the agent of this machine runs as root")
 		}
 	}
 	cfg, err := f.nodeConfig(flags.Changed)
@@ -57,12 +57,12 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 	}
 	for _, arg := range f.unitArguments(flags) {
 		if name, _, _ := strings.Cut(arg, "="); name != "--config" && name != "--join" && flags.Changed(name[2:]) {
-			return usagef("write the setting into "+cmp.Or(f.config, systemConfig)+", or use --print-unit", "--prepare does not keep %s", name)
+			return usagef("write the setting into "+cmp.Or(f.config, systemConfig)+", or use --print-unit", "--prepare does not keep %s for the agent's next start", name)
 		}
 	}
 	does, err := node.Prepare(cfg)
 	if err == nil {
-		c.sayf("At its next start, the agent of %s %s. Start it: systemctl enable --now isonomia", cfg.Dir, does)
+		c.sayf("At its next start, the agent of %s %s. To start the agent: systemctl enable --now isonomia", cfg.Dir, does)
 	}
 	return err
 }
@@ -71,25 +71,25 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 func printUnit(c *console, cfg node.Config, args []string) error {
 	exe, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find own executable: %w", err)
+		return fmt.Errorf("find the path of this program: %w", err)
 	}
 	if strings.ContainsAny(exe, `"'\`) || strings.ContainsFunc(exe, unicode.IsControl) {
-		return usagef("install it as /usr/local/bin/isonomia", "systemd does not run a program with the path %q", exe)
+		return usagef("install the program as /usr/local/bin/isonomia", "systemd does not run a program with the path %q, because it contains a quote, a backslash or a control character", exe)
 	}
 	if strings.HasPrefix(exe, os.TempDir()+"/") {
-		c.warn("the unit runs " + exe + ", which may be gone after a reboot; install it as /usr/local/bin/isonomia")
+		c.warn("the systemd unit runs " + exe + ", which may be gone after a reboot; install the program as /usr/local/bin/isonomia")
 	}
 	if does, err := node.Prepare(cfg); err != nil {
 		reason := err.Error()
 		if e, ok := errors.AsType[*api.Error](err); ok {
 			reason = e.Message + ". " + e.Hint
 		}
-		c.warn("this unit will not start as intended: " + reason)
+		c.warn("this systemd unit will not start as intended: " + reason)
 	} else {
 		fmt.Fprintf(c.err, "At its next start, the agent of %s %s.\n", cfg.Dir, does)
 	}
 	if node.FindAgent(cfg.Dir).Runs {
-		c.warn("an agent uses that directory now; if you started it by hand, stop it before you start the unit")
+		c.warn("an agent already uses that data directory; if you started the agent by hand, stop it before you start the systemd unit")
 	}
 	_, err = fmt.Fprint(c.out, node.PrintUnit(exe, cfg.Dir, args...))
 	return err

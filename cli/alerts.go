@@ -12,13 +12,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const noReceivers = "There are no receivers, so nobody is told of problems: see isonomia alerts receiver add --help.\n"
+const noReceivers = "There are no receivers for alerts, so nobody is notified of problems. To add one, see isonomia alerts receiver add --help.\n"
 
 func newAlertsCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "alerts",
-		Short:   "Show alerts, and set who is told of them",
-		Long:    "Show the problems of the cluster and of all systems, and which receivers have been told of each. This needs no leader.",
+		Use:   "alerts",
+		Short: "Show alerts, and configure who is notified",
+		Long: "Show the current problems of the cluster and of everything that is deployed, and which receivers have been notified of each\n" +
+			"problem. A problem that lasts becomes an alert. A receiver is a destination for alerts, such as an email address or a Slack\n" +
+			"channel.\n\n" +
+			"This command also works while the cluster has no leader.",
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
 		Args:    subcommandOnly,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
@@ -34,7 +37,7 @@ func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, [
 	return c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 		all, err := client.Alerts(cmd.Context())
 		if api.CodeOf(err) == api.CodeNotFound {
-			return withHint(err, "the release of this node does not know alerts: upgrade it")
+			return withHint(err, "this node runs an earlier release that does not support alerts: upgrade the node")
 		} else if err != nil {
 			return err
 		}
@@ -94,9 +97,11 @@ func alertStatus(a api.Alert) string {
 func newAlertsTestCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use:   "test [RECEIVER]",
-		Short: "Send a test message",
-		Long: "Send a test message to one receiver or to all, and wait for the results. Heartbeats and muted receivers are tested only by name.\n\n" +
-			"A voter or standby sends it itself. Try each of them, because each may have to send alerts one day.",
+		Short: "Send a test message to the receivers of alerts",
+		Long: "Send a test message to one receiver of alerts, or to all receivers, and wait for the results. Heartbeat receivers and muted\n" +
+			"receivers are tested only if you name them.\n\n" +
+			"If you run the command on a voter or a standby (the managers that store the raft log), that node sends the message itself.\n" +
+			"Run the test on each of those nodes, because any of them may have to send alerts one day.",
 		Example:           "  isonomia alerts test\n  isonomia alerts test ops",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeReceivers(c),
@@ -116,7 +121,7 @@ func printAlertTests(c *console, results []api.AlertTest) error {
 	for _, r := range results {
 		switch {
 		case r.Error != "":
-			failures = append(failures, fmt.Sprintf("%s was not reached from %s: %s", r.Receiver, r.Node, r.Error))
+			failures = append(failures, fmt.Sprintf("receiver %s was not reached from %s with the test message: %s", r.Receiver, r.Node, r.Error))
 		case r.Skipped != "":
 			text += oneLine(r.Receiver+": tested only by name, because "+r.Skipped) + "\n"
 		default:
@@ -139,13 +144,13 @@ type alertTime struct {
 
 func alertTimes(t *api.AlertTiming) []alertTime {
 	return []alertTime{
-		{"check", &t.Check, "between two looks at the problems"},
-		{"delay", &t.Delay, "that a problem lasts before it fires"},
-		{"group", &t.Group, "that a message waits for more news"},
-		{"repeat", &t.Repeat, "between reminders"},
-		{"resolve", &t.Resolve, "that a problem is gone before it is resolved"},
-		{"flap", &t.Flap, "within which a problem's return counts as flapping"},
-		{"heartbeat", &t.Heartbeat, "between calls of heartbeats and of Alertmanager"},
+		{"check", &t.Check, "interval between checks for problems"},
+		{"delay", &t.Delay, "how long a problem must last before its alert fires"},
+		{"group", &t.Group, "how long a message waits so that more alerts can join it"},
+		{"repeat", &t.Repeat, "interval between reminders"},
+		{"resolve", &t.Resolve, "how long a problem must be gone before its alert is resolved"},
+		{"flap", &t.Flap, "a problem that returns within this time is treated as flapping"},
+		{"heartbeat", &t.Heartbeat, "interval between calls to heartbeat receivers and Alertmanager"},
 	}
 }
 
@@ -162,7 +167,7 @@ func newAlertsTimingCommand(c *console) *cobra.Command {
 				name, value, _ := strings.Cut(arg, "=")
 				i := slices.IndexFunc(times, func(t alertTime) bool { return t.name == name })
 				if i < 0 {
-					return usagef("isonomia alerts timing lists the names.", "there is no time %q", name)
+					return usagef("isonomia alerts timing lists the names.", "there is no timing setting named %q", name)
 				}
 				if *times[i].value, err = time.ParseDuration(value); err != nil {
 					return usagef("Write for example "+name+"=90s, 5m or 24h.", "%q is not a duration", value)

@@ -16,8 +16,8 @@ import (
 func newAPITokenCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "api-token",
-		Short:   "Create, list and revoke tokens for HTTPS",
-		Long:    "An API token lets a program or a browser use an agent that runs with --https.",
+		Short:   "Create, list and revoke tokens for the HTTPS API",
+		Long:    "An API token lets a program or a browser use the API, the dashboard and the metrics of an agent that runs with --https.",
 		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token list",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -31,13 +31,15 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create an API token, and print it once",
-		Long: "Create an API token, and print it. It cannot be shown again. It has at most your own rights, and ends when your access is revoked.\n\n" +
-			"The roles are those of people, and metrics, which may only read metrics. Send no other token to a worker.",
+		Long: "Create a token for the HTTPS API, and print it. The token cannot be shown again. It has at most your own permissions, and\n" +
+			"stops working when your own access is revoked.\n\n" +
+			"The roles reader, deployer and admin are the same as for users. The role metrics may only read metrics. Send only tokens\n" +
+			"with the role metrics to worker nodes, because workers are not trusted.",
 		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token create prometheus --role metrics --ttl 8760h",
 		Args:    exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if cmd.Flags().Changed("ttl") && req.TTL <= 0 {
-				return usagef("every token expires; a year is --ttl 8760h", "--ttl must be positive")
+				return usagef("every token must expire; for one year, use --ttl 8760h", "--ttl must be positive")
 			}
 			req.Name = args[0]
 			made, err := client.CreateAPIToken(cmd.Context(), req)
@@ -48,7 +50,7 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&req.Role, "role", state.RoleReader, "`ROLE`: metrics, reader, deployer or admin")
-	cmd.Flags().StringArrayVar(&req.Systems, "system", nil, "limit the token to the system `NAME` (repeatable; default: all of yours)")
+	cmd.Flags().StringArrayVar(&req.Systems, "system", nil, "limit the token to the system (deployed project) with this `NAME` (repeatable; default: all systems that you may access)")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "`DURATION` for which the token is valid (default: 90 days)")
 	roles := []string{state.RoleMetrics, state.RoleReader, state.RoleDeployer, state.RoleAdmin}
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
@@ -57,7 +59,7 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 
 func newAPITokenListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List your API tokens; for an admin, all", Example: "  isonomia api-token list",
+		Use: "list", Short: "List your API tokens, or all API tokens if you are an admin", Example: "  isonomia api-token list",
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			tokens, err := client.APITokens(cmd.Context())
@@ -82,7 +84,7 @@ func newAPITokenListCommand(c *console) *cobra.Command {
 
 func newAPITokenRevokeCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke NAME", Short: "Revoke an API token, and all that were made with it", Example: "  isonomia api-token revoke ci",
+		Use: "revoke NAME", Short: "Revoke an API token, and all tokens that were created with it", Example: "  isonomia api-token revoke ci",
 		Args: exactlyOne,
 		ValidArgsFunction: completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) (names []string) {
 			tokens, _ := client.APITokens(ctx)

@@ -20,10 +20,10 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export SERVICE[@GENERATION]",
 		Short: "Write a snapshot to a tar archive",
-		Long: "Write a snapshot as a plain tar archive, to use the data elsewhere: the newest snapshot, or the one with that number.\n" +
-			"If the service had another type before, SERVICE/TYPE names the snapshots of that time.",
-		Example: "  isonomia snapshots export staff -o staff.tar\n" +
-			"  isonomia snapshots export staff@12 | tar -tv",
+		Long: "Write a snapshot of a volume or database as a plain tar archive, so that you can use the data elsewhere. The command exports\n" +
+			"the newest snapshot, unless GENERATION gives the number of another snapshot.\n\n" +
+			"If the type of the service has changed, write SERVICE/TYPE to export a snapshot that was taken under the earlier type.",
+		Example:           "  isonomia snapshots export uploads -o uploads.tar\n  isonomia snapshots export uploads@12 | tar -tv",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -50,18 +50,21 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 }
 
 func partFlag(cmd *cobra.Command, part *string) {
-	cmd.Flags().StringVar(part, "path", "", "only the file or directory at this `PATH` of the service's data")
+	cmd.Flags().StringVar(part, "path", "", "include only the file or directory at this `PATH` within the service's data")
 }
 
 func newSnapshotImportCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
 		Use:   "import SERVICE [FILE]",
-		Short: "Keep a tar archive or a dump as a new snapshot of a service",
-		Long: "Read a plain tar archive, from FILE or standard input, and keep it as the newest snapshot of a deployed service.\n" +
-			"A database on a server also takes what pg_dump (plain or custom) or mysqldump has written, with or without gzip.\n" +
-			"The service itself does not change. isonomia restore gives it the data of the snapshot.",
-		Example:           "  isonomia snapshots import staff staff.tar && isonomia restore staff\n  tar -C /old/data -c . | isonomia snapshots import staff\n  pg_dump --format=custom shop | isonomia snapshots import db",
+		Short: "Import a tar archive or a database dump as a new snapshot",
+		Long: "Read a plain tar archive from FILE or standard input, and store it as the newest snapshot of a deployed volume or service.\n" +
+			"For a database that Isonomia manages on a PostgreSQL or MySQL server, the input can also be the output of pg_dump (plain or\n" +
+			"custom format) or mysqldump, with or without gzip.\n\n" +
+			"The import does not change the running service. To load the imported data, run isonomia restore.",
+		Example: "  isonomia snapshots import uploads uploads.tar && isonomia restore uploads\n" +
+			"  tar -C /old/data -c . | isonomia snapshots import uploads\n" +
+			"  pg_dump --format=custom shop | isonomia snapshots import db",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -95,10 +98,11 @@ func newSnapshotImportCommand(c *console) *cobra.Command {
 func newSnapshotDiffCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
-		Use:               "diff SERVICE@GENERATION [GENERATION]",
-		Short:             "Show which files differ between two snapshots",
-		Long:              "Show which files differ between two snapshots of a service: the first GENERATION and the second, or the newest.",
-		Example:           "  isonomia snapshots diff staff@11\n  isonomia snapshots diff staff@11 12 --json",
+		Use:   "diff SERVICE@GENERATION [GENERATION]",
+		Short: "Show which files differ between two snapshots",
+		Long: "Show which files differ between two snapshots of a volume or service. Each GENERATION is the number of a snapshot. Without a\n" +
+			"second number, the first snapshot is compared with the newest snapshot.",
+		Example:           "  isonomia snapshots diff uploads@11\n  isonomia snapshots diff uploads@11 12 --json",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -143,9 +147,9 @@ func renderDiff(d api.SnapshotDiff, p painter) string {
 	}
 	switch {
 	case len(d.Changes) == 0:
-		b.WriteString("They are the same.\n")
+		b.WriteString("The two snapshots are the same.\n")
 	case d.More:
-		b.WriteString("There are more.\n")
+		b.WriteString("More files differ than are listed here.\n")
 	}
 	return b.String()
 }
@@ -155,19 +159,21 @@ func newCheckCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check stored packages and snapshots, and repair damaged ones",
-		Long: "Every node reads all packages and snapshots in its store and compares them with their checksums. Damaged ones are\n" +
-			"set aside and fetched again from other nodes.\n\n" +
-			"With --restore the newest snapshot of each service is also verified: restored into a scratch instance, and compared with\n" +
-			"the fingerprint of its source. Snapshots of Dysnomia modules and of undeployed services are only named as not verified.\n\n" +
-			"The exit code is 1 if anything was damaged, even if it was repaired: replace a disk that damages files. It is also 1\n" +
-			"if a node could not be asked, or a test restore failed or lacked space or programs.",
+		Long: "Make every node read all the packages (images and program files) and snapshots that it stores, and compare them with their\n" +
+			"checksums. Damaged items are set aside and fetched again from other nodes.\n\n" +
+			"With --restore, the newest snapshot of each service is also verified. The snapshot is restored into a temporary instance,\n" +
+			"and the result is compared with a fingerprint of the original data. Snapshots of Dysnomia modules and of undeployed services\n" +
+			"are not tested, and are listed as not verified.\n\n" +
+			"The exit code is 1 if anything was damaged, even if the damage was repaired, because you should replace a disk that damages\n" +
+			"files. The exit code is also 1 if a node could not be reached, or if a test restore failed or lacked the disk space or\n" +
+			"programs that it needs.",
 		Example:           "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			began := time.Now()
 			stop := showProgress(cmd.Context(), progress.Lines(c.talk(), 0), func(context.Context) string {
-				return fmt.Sprintf("the nodes have been checking for %v", time.Since(began).Round(time.Second))
+				return fmt.Sprintf("the nodes have been checking their stored data for %v", time.Since(began).Round(time.Second))
 			})
 			nodes, err := client.Check(cmd.Context(), req)
 			stop()
@@ -196,26 +202,26 @@ func newCheckCommand(c *console) *cobra.Command {
 				c.sayf("%s", tally)
 			}
 			if bad > 0 {
-				hint := "What was damaged is repaired, or is not needed any more. Check the disk that damaged it."
+				hint := "The damaged data was repaired, or is no longer needed. Check the disk on which the damage occurred."
 				if lost > 0 {
-					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot --system SYSTEM SERVICE."
+					hint = "No node has an intact copy of the lost packages or snapshots. Services keep running. Take new snapshots: isonomia snapshot --system SYSTEM SERVICE."
 				} else if unusable > 0 {
-					hint = "A snapshot that cannot be restored is no backup. Remove the cause, then take a new one: isonomia snapshot --system SYSTEM SERVICE."
+					hint = "A snapshot that cannot be restored does not protect your data. Fix the cause, then take a new snapshot: isonomia snapshot --system SYSTEM SERVICE."
 				} else if len(unread) > 0 {
-					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run it again."
+					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run the check again."
 				}
 				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %d lost", count(bad, "problem"), lost), Hint: hint}
 			}
 			if len(unread) > 0 {
-				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but some nodes were not checked: " + strings.Join(unread, ", "), Hint: "See isonomia members, and check again when they are up."}
+				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but some nodes were not checked: " + strings.Join(unread, ", "), Hint: "See isonomia members, and check again when those nodes are up."}
 			}
 			if tally.untried > 0 {
-				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but " + count(tally.untried, "snapshot") + " could not be tried", Hint: "Give the node what it lacks, and check again."}
+				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but " + count(tally.untried, "snapshot") + " could not be tried in a test restore", Hint: "Give the node the disk space or programs that the test restore needs, and check again."}
 			}
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also restore the newest snapshot of each service into a scratch instance")
+	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also test the newest snapshot of each service, by restoring it into a temporary instance")
 	return cmd
 }
 

@@ -18,9 +18,11 @@ import (
 func newBackupCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up the cluster to places outside of it",
-		Long: "A remote is an S3 bucket, an SFTP server or a directory. Once there is one, the cluster backs itself up there: its\n" +
-			"deployments, secrets, packages and all managed state, encrypted. See docs/guides/BACKUP.md.",
+		Short: "Back up the cluster to S3, SFTP or a directory",
+		Long: "Manage backups outside the cluster. Backups are stored on a remote, which is an S3 bucket, an SFTP server or a directory.\n" +
+			"Once you have added a remote, the cluster backs itself up automatically.\n\n" +
+			"A backup is encrypted. It contains the deployments, secrets, images and packages, and the data of all volumes and databases\n" +
+			"that Isonomia manages. See docs/guides/BACKUP.md.",
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup run\n  isonomia backup status",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -33,22 +35,24 @@ func newBackupCommand(c *console) *cobra.Command {
 func newBackupRunCommand(c *console) *cobra.Command {
 	var req api.BackupRequest
 	cmd := backupTaskCommand(c, api.BackupRun, &req, &cobra.Command{
-		Short: "Take snapshots now, and wait until the remotes have them",
-		Long: "Take a snapshot of every managed state, and make a backup on every writable remote. Programs with a state block\n" +
-			"are restarted or paused for that. The exit code is 1 if a snapshot or a remote fails; the rest is backed up all the same.\n\n" +
-			"The backup goes on if this command is interrupted, or the leader changes.",
+		Short: "Take snapshots now, and upload them to the backup remotes",
+		Long: "Take a snapshot of every volume and database that Isonomia manages, and make a backup on every writable remote (backup\n" +
+			"destination). Containers and programs whose files are snapshotted are briefly paused or restarted.\n\n" +
+			"The exit code is 1 if a snapshot or a remote fails. Everything else is still backed up. The backup continues if you\n" +
+			"interrupt this command, or if the cluster's leader changes.",
 		Example: "  isonomia backup run\n  isonomia backup run --remote nas --json",
 	})
-	cmd.Flags().StringVar(&req.System, "system", "", "take new snapshots only of the system with this `NAME`")
+	cmd.Flags().StringVar(&req.System, "system", "", "take new snapshots only of the system (deployed project) with this `NAME`")
 	return cmd
 }
 
 func newBackupCheckCommand(c *console) *cobra.Command {
 	var req api.BackupRequest
 	cmd := backupTaskCommand(c, api.BackupCheck, &req, &cobra.Command{
-		Short: "Check that the backups are whole",
-		Long: "Check that the remotes have all that their backups need, and read a random 256 MiB of it. The cluster does so daily.\n" +
-			"The exit code is 1 if there is damage. The cluster then sends again what it still has.",
+		Short: "Check that the backups are complete and undamaged",
+		Long: "Check that each remote (backup destination) contains all the data that its backups need, and read a random 256 MiB of that\n" +
+			"data. The cluster also runs this check every day.\n\n" +
+			"The exit code is 1 if the check finds damage. The cluster then uploads the damaged data again, if it still has a copy.",
 		Example: "  isonomia backup check\n  isonomia backup check --read-data --remote nas",
 	})
 	cmd.Flags().BoolVar(&req.ReadData, "read-data", false, "download and verify all data")
@@ -57,7 +61,7 @@ func newBackupCheckCommand(c *console) *cobra.Command {
 
 func backupTaskCommand(c *console, task api.BackupTask, req *api.BackupRequest, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Args, cmd.ValidArgsFunction = string(task), noArguments, cobra.NoFileCompletions
-	cmd.Flags().StringVar(&req.Name, "remote", "", "only the remote with this `NAME`")
+	cmd.Flags().StringVar(&req.Name, "remote", "", "use only the backup remote with this `NAME`")
 	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 		return runBackupTask(cmd.Context(), c, client, task, *req)
 	})
@@ -72,7 +76,7 @@ func runBackupTask(ctx context.Context, c *console, client *api.Client, task api
 	show.Close()
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster continues the work", Hint: "See isonomia backup remote list."}
+		return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster continues the backup task in the background", Hint: "See isonomia backup remote list."}
 	case err != nil:
 		return err
 	}
@@ -116,10 +120,12 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show how old the copies of each state are",
-		Long: "Show for each service how old its newest snapshot is, and how old its data are on each remote. VERIFIED is the last\n" +
-			"test restore of any copy. PROVEN is the last drill, which restores from a remote. The time to restore is that of the last\n" +
-			"drill, or else of the last verification.",
+		Short: "Show how old each service's snapshots and backups are",
+		Long: "Show, for each volume or service with data, the age of its newest snapshot, and the age of its data on each remote (backup\n" +
+			"destination).\n\n" +
+			"VERIFIED is the last test restore of any copy. PROVEN is the last restore drill, which restores the data from a remote and\n" +
+			"starts the application on it. RESTORES IN is the time that the restore took in the last drill or, without a drill, in the\n" +
+			"last test restore.",
 		Example:           "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -132,14 +138,14 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 				return printList(c, list)
 			}
 			if len(list) == 0 {
-				c.sayf("No service has managed state.")
+				c.sayf("No service has managed state (data that Isonomia snapshots and backs up).")
 			} else {
 				fmt.Fprint(c.out, renderBackupStatus(list, c.now(), c.paint(), c.wrapWidth()))
 			}
 			return showBackupProblems(cmd.Context(), c, client, system)
 		}),
 	}
-	cmd.Flags().StringVar(&system, "system", "", "show only the system with this `NAME`")
+	cmd.Flags().StringVar(&system, "system", "", "show only the system (deployed project) with this `NAME`")
 	return cmd
 }
 
@@ -153,7 +159,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	}
 	fmt.Fprint(c.out, renderRemoteTraffic(remotes, c.paint(), c.wrapWidth()))
 	if !slices.ContainsFunc(remotes, func(r api.Remote) bool { return !r.ReadOnly }) {
-		c.warn("nothing is backed up, because there is no writable remote: see isonomia backup remote --help")
+		c.warn("nothing is backed up, because there is no writable remote to store backups on: see isonomia backup remote --help")
 	}
 	all, err := client.Overview(ctx, false)
 	problems := slices.DeleteFunc(all.Problems, func(p api.Problem) bool {
@@ -217,9 +223,10 @@ func agoOrNever(now time.Time, t *time.Time, p painter) cell {
 func newBackupListCommand(c *console) *cobra.Command {
 	var only string
 	cmd := &cobra.Command{
-		Use:               "list",
-		Short:             "List the backups on the remotes",
-		Long:              "List the backups that the remotes have, the newest first, and why retention keeps each. --json also has their snapshots.",
+		Use:   "list",
+		Short: "List the backups on the remotes",
+		Long: "List the backups on the remotes (backup destinations), newest first. The column KEPT shows why the retention policy keeps\n" +
+			"each backup. With --json, the output also lists the snapshots in each backup.",
 		Example:           "  isonomia backup list\n  isonomia backup list --remote nas --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -236,7 +243,7 @@ func newBackupListCommand(c *console) *cobra.Command {
 			return failure
 		}),
 	}
-	cmd.Flags().StringVar(&only, "remote", "", "only the remote with this `NAME`")
+	cmd.Flags().StringVar(&only, "remote", "", "use only the backup remote with this `NAME`")
 	return cmd
 }
 

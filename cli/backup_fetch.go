@@ -27,16 +27,19 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 	var system, archive, part string
 	cmd := &cobra.Command{
 		Use:   "fetch [SERVICE[@GENERATION] [DIRECTORY]]",
-		Short: "Get a service's data from a remote, without a cluster",
-		Long: "Unpack the data of a service from a backup into a new directory: DIRECTORY, or SERVICE-GENERATION. With --output, write\n" +
-			"a tar archive for isonomia snapshots import instead. Without SERVICE, list the backups and what one of them holds.\n" +
-			"This needs no agent, and writes nothing to the remote. Meanwhile a compressed copy lies beside the result.\n\n" + remotelogin.Help,
+		Short: "Download a service's data from a backup, without a cluster",
+		Long: "Download the data of a volume or service from a backup, and unpack it into a new directory. The directory is DIRECTORY, or\n" +
+			"by default SERVICE-GENERATION, where GENERATION is the number of the snapshot. With --output, the command instead writes a\n" +
+			"tar archive that isonomia snapshots import accepts. Without SERVICE, the command lists the backups and the contents of one\n" +
+			"backup.\n\n" +
+			"The command needs no running cluster, and writes nothing to the remote (the backup destination). During the download, a\n" +
+			"temporary compressed copy needs disk space beside the result.\n\n" + remotelogin.Help,
 		Example: "  isonomia backup fetch --from s3://backups --recovery-key-file key\n" +
 			"  isonomia backup fetch db -o db.tar --from s3://backups --recovery-key-file key",
 		Args: between(0, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if archive != "" && (len(args) != 1 || archive == "-") {
-				return usagef("for example isonomia backup fetch db -o db.tar", "--output needs a file's name and a service, and no directory")
+				return usagef("for example isonomia backup fetch db -o db.tar", "--output needs a file name and a service, and cannot be combined with a DIRECTORY argument")
 			}
 			source, err := from.read(cmd.Context(), c, &key)
 			if err != nil {
@@ -58,7 +61,7 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 	}
 	from.register(cmd.Flags())
 	cmd.Flags().StringVar(&key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the backups")
-	cmd.Flags().StringVar(&system, "system", "", "`NAME` of the system, if several have that service")
+	cmd.Flags().StringVar(&system, "system", "", "`NAME` of the system (deployed project), if several systems have a service of that name")
 	cmd.Flags().StringVarP(&archive, "output", "o", "", "write a tar archive to this `FILE`")
 	partFlag(cmd, &part)
 	return cmd

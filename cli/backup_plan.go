@@ -16,8 +16,8 @@ import (
 type remoteConsent struct{ yes, dryRun bool }
 
 func (f *remoteConsent) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be given up")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show which snapshots and backups would be lost")
 }
 
 func (f *remoteConsent) asks(c *console) bool { return !f.yes && c.canAsk && !c.json }
@@ -61,11 +61,11 @@ func showRemotePlan(ctx context.Context, c *console, client *api.Client, req api
 func sayRemotePlans(c *console, plans ...api.RemotePlan) {
 	for _, p := range plans {
 		if p.IsHarmless() {
-			c.sayf("Remote %s: nothing would be given up.", oneLine(p.Remote))
+			c.sayf("Remote %s: nothing would be given up; all snapshots and backups would stay available.", oneLine(p.Remote))
 		}
 		fmt.Fprint(c.out, renderRemotePlan(p, c.now()))
 	}
-	c.sayf("Nothing was changed. To go ahead, leave out --dry-run.")
+	c.sayf("Nothing was changed. To make the change, run the command without --dry-run.")
 }
 
 func renderRemotePlan(p api.RemotePlan, now time.Time) string {
@@ -78,14 +78,14 @@ func renderRemotePlan(p api.RemotePlan, now time.Time) string {
 			fmt.Fprintf(&b, "  %s\n", oneLine(line))
 		}
 	}
-	section("the last copies of these snapshots are given up", remoteSnapshotLines(p.Snapshots, now))
-	section("these snapshots of other clusters are given up, and may be their last copies", remoteSnapshotLines(p.Foreign, now))
-	section("these backups, and older ones, are not deleted, but the cluster no longer has them", remoteSnapshotLines(p.LeftBehind, now))
+	section("the last copies of these snapshots are given up, so they can no longer be restored", remoteSnapshotLines(p.Snapshots, now))
+	section("these snapshots of other clusters are given up, and the remote may have their last copies", remoteSnapshotLines(p.Foreign, now))
+	section("these backups, and older ones, are not deleted, but the cluster can no longer use them", remoteSnapshotLines(p.LeftBehind, now))
 	section("pruning drops "+count(len(p.Backups), "backup"), droppedHistoryLines(p.History, now))
 	if p.Unread != "" {
-		section("backups older than --keep will be dropped, and cannot be listed now", []string{p.Unread})
+		section("backups older than --keep will be dropped, but they cannot be listed at the moment", []string{p.Unread})
 	}
-	section("the cluster that wrote there until now can make no more backups to it", displacedWriterLines(p.Writer, now))
+	section("the cluster that wrote to this remote until now can make no more backups to it", displacedWriterLines(p.Writer, now))
 	return b.String()
 }
 
@@ -112,7 +112,7 @@ func droppedHistoryLines(history []api.DroppedHistory, now time.Time) (lines []s
 		ages := slices.Compact([]string{ago(now, h.Newest), ago(now, h.Oldest)})
 		line := fmt.Sprintf("%s: %s, made %s ago", name, count(h.Backups, "backup"), strings.Join(ages, " to "))
 		if h.Last {
-			line += "; no backup of these data stays there"
+			line += "; no backup of this data stays on the remote"
 		}
 		lines = append(lines, line)
 	}
@@ -123,12 +123,12 @@ func displacedWriterLines(w *api.DisplacedWriter, now time.Time) []string {
 	if w == nil {
 		return nil
 	}
-	last := "it has not finished a backup yet"
+	last := "that cluster has not finished a backup yet"
 	if w.LastBackup != nil {
-		last = "its last backup was made " + ago(now, *w.LastBackup) + " ago"
+		last = "that cluster's last backup was made " + ago(now, *w.LastBackup) + " ago"
 	}
 	if w.SinceRecovery {
-		last += ", after this cluster was recovered: it may still run, and have newer data"
+		last += ", after this cluster was recovered, so that cluster may still be running and have newer data"
 	}
-	return []string{last, "this cluster's data become the newest backup; in a fire drill, do not go on"}
+	return []string{last, "this cluster's data becomes the newest backup; if you are only testing a recovery (a fire drill), do not continue"}
 }

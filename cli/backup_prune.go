@@ -21,16 +21,18 @@ type pruneCommand struct {
 func newBackupPruneCommand(c *console) *cobra.Command {
 	p := &pruneCommand{c: c}
 	cmd := backupTaskCommand(c, api.BackupPrune, &p.req, &cobra.Command{
-		Short: "Drop the backups that have expired",
-		Long: "Drop the backups that isonomia backup list shows as expired. The cluster does so daily. Data that no backup needs\n" +
-			"any more are marked first, and deleted by a prune that comes a day later. At a terminal it shows what goes, and asks.",
+		Short: "Delete the backups that have expired",
+		Long: "Delete the backups that isonomia backup list shows as expired. The cluster also does this every day. In a terminal, the\n" +
+			"command shows what would be deleted and asks for confirmation.\n\n" +
+			"Disk space is freed in two steps. One prune marks the data that no backup needs any more, and a prune at least a day later\n" +
+			"deletes that data.",
 		Example: "  isonomia backup prune\n  isonomia backup prune --damaged --remote nas --dry-run",
 	})
 	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error { return p.run(cmd.Context(), client) })
 	p.register(cmd)
-	cmd.Flags().BoolVar(&p.req.Damaged, "damaged", false, "also drop damaged snapshots, and damaged backups except the last of a service's data")
-	cmd.Flags().BoolVar(&p.dropSnapshots, "drop-snapshots", false, "with --damaged: also give up the snapshots of which the remote has no trace")
-	cmd.Flags().BoolVar(&p.formerWriters, "former-writers", false, "also drop the snapshots that the remote holds for other clusters")
+	cmd.Flags().BoolVar(&p.req.Damaged, "damaged", false, "also delete damaged snapshots and damaged backups, except the last backup of a service's data")
+	cmd.Flags().BoolVar(&p.dropSnapshots, "drop-snapshots", false, "with --damaged: also forget the snapshots that are entirely missing from the remote")
+	cmd.Flags().BoolVar(&p.formerWriters, "former-writers", false, "also delete the snapshots that other clusters have stored on the remote")
 	return cmd
 }
 
@@ -38,7 +40,7 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 	needsPlan := p.dryRun || p.dropSnapshots || p.formerWriters
 	switch {
 	case p.dropSnapshots && !p.req.Damaged:
-		return usagef("Add --damaged.", "--drop-snapshots is only for snapshots that are not whole")
+		return usagef("Add --damaged.", "--drop-snapshots applies only to damaged or missing snapshots, so it needs --damaged")
 	case !needsPlan && !p.asks(p.c):
 		return runBackupTask(ctx, p.c, client, api.BackupPrune, p.req)
 	}
@@ -77,7 +79,7 @@ func (p *pruneCommand) remotes(ctx context.Context, client *api.Client) (names [
 		return nil, err
 	}
 	if len(all) == 0 {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no remote", Hint: "Add one: isonomia backup remote add NAME URL"}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no remote to store backups on", Hint: "Add one: isonomia backup remote add NAME URL"}
 	}
 	for _, r := range all {
 		if !r.ReadOnly {
@@ -121,7 +123,7 @@ func (p *pruneCommand) prune(ctx context.Context, client *api.Client, name strin
 		fmt.Fprint(p.c.err, renderRemotePlan(planned, p.c.now()))
 	}
 	if p.asks(p.c) && !planned.IsHarmless() {
-		if err := p.c.confirm(ctx, "Drop these from remote "+oneLine(name)+"?"); err != nil {
+		if err := p.c.confirm(ctx, "Drop these backups and snapshots from remote "+oneLine(name)+"?"); err != nil {
 			return api.BackupOutcome{}, err
 		}
 	}

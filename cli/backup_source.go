@@ -21,23 +21,23 @@ type backupSource struct {
 }
 
 func (s *backupSource) register(flags *pflag.FlagSet) {
-	flags.StringVar(&s.url, "from", "", "`URL` of the remote")
-	flags.StringVar(&s.backup, "backup", "", "the backup's `ID`, or a time such as '2026-12-24 18:00' for the last one until then (default: the newest)")
-	flags.StringVar(&s.asOf, "as-of", "", "after a break-in: ignore all that reached the remote after this `TIME`, by the remote's clock")
-	flags.BoolVar(&s.allowUnsigned, "allow-unsigned", false, "accept backups that the recovery key has not signed")
+	flags.StringVar(&s.url, "from", "", "`URL` of the remote that stores the backups")
+	flags.StringVar(&s.backup, "backup", "", "`ID` of the backup, or a time such as '2026-12-24 18:00' for the last backup up to that time (default: the newest backup)")
+	flags.StringVar(&s.asOf, "as-of", "", "after a security breach: ignore everything that reached the remote after this `TIME`, by the remote's clock")
+	flags.BoolVar(&s.allowUnsigned, "allow-unsigned", false, "accept backups that are not signed with the recovery key")
 	s.login.Register(flags)
 }
 
 func (s *backupSource) read(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
 	if s.url == "" || key.file == "" {
-		return out, usagef("add --from URL --recovery-key-file FILE", "a remote and the recovery key of the cluster that wrote it are needed")
+		return out, usagef("add --from URL --recovery-key-file FILE", "this command needs the URL of a backup remote, and the recovery key of the cluster that wrote the backups")
 	}
 	if err := key.read(); err != nil {
 		return out, err
 	}
 	asOf, ok := parseMoment(s.asOf, time.Local)
 	if s.asOf != "" && !ok {
-		return out, usagef("write it like '2026-12-24 18:00' or 2026-12-24T17:00:00Z", "--as-of: %q is not a time", s.asOf)
+		return out, usagef("write the time like '2026-12-24 18:00' or 2026-12-24T17:00:00Z", "--as-of: %q is not a time", s.asOf)
 	}
 	url, login, err := s.login.Read(ctx, s.url, c.getenv, c.talk())
 	if err != nil {

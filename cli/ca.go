@@ -10,9 +10,11 @@ func newCACommand(c *console) *cobra.Command {
 	var workers bool
 	cmd := &cobra.Command{
 		Use:   "ca",
-		Short: "Print the CA certificate that HTTPS clients must trust",
-		Long: "Print the certificate (PEM) of the CA that signs for the HTTPS listeners of managers. It changes when a manager is removed.\n\n" +
-			"Workers have another CA. Trust that only for scraping metrics: a worker can get a certificate for any name from it.",
+		Short: "Print the CA certificate that API clients must trust",
+		Long: "Print the certificate of the CA that signs the HTTPS certificates of manager nodes, in PEM format. Clients of the API and\n" +
+			"the dashboard (isonomia agent --https) must trust this CA. The CA changes when a manager is removed from the cluster.\n\n" +
+			"Worker nodes have a separate CA. Trust the workers' CA only for scraping metrics, because a worker can get a certificate for\n" +
+			"any name from that CA.",
 		Example: "  isonomia ca > ca.pem\n  isonomia ca --workers > /etc/prometheus/isonomia-ca.pem",
 		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {

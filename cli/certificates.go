@@ -18,7 +18,7 @@ const renewalPoll = 200 * time.Millisecond
 func newCertificatesCommand(c *console) *cobra.Command {
 	list := &cobra.Command{
 		Use:               "list",
-		Short:             "List the certificates of all systems",
+		Short:             "List the TLS certificates of all published hosts",
 		Example:           "  isonomia certificates list --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -28,16 +28,17 @@ func newCertificatesCommand(c *console) *cobra.Command {
 				return err
 			}
 			if len(all) == 0 {
-				return c.printEither(all, c.nothing("No certificates. Each host of an ingress gets one.\n"))
+				return c.printEither(all, c.nothing("No certificates. Each host that you publish through an ingress gets a certificate automatically.\n"))
 			}
 			return c.printEither(all, renderCertificates(all, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 	root := &cobra.Command{
 		Use:   "root",
-		Short: "Print the root of the local CA",
-		Long: "Print the root certificate of the local CA, as PEM. It signs for hosts that no public CA serves, such as shop.localhost.\n" +
-			"A client that trusts it believes this cluster about every host.",
+		Short: "Print the root certificate of the cluster's local CA",
+		Long: "Print the root certificate of the cluster's local CA, in PEM format. The local CA signs certificates for hosts that no\n" +
+			"public CA serves, such as shop.localhost.\n\n" +
+			"A client that trusts this root accepts certificates from this cluster for every host name.",
 		Example:           "  isonomia certificates root > root.pem",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -50,8 +51,10 @@ func newCertificatesCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd := &cobra.Command{
-		Use:     "certificates",
-		Short:   "Show and renew the certificates of the ingress",
+		Use:   "certificates",
+		Short: "Show and renew the TLS certificates of published hosts",
+		Long: "Show and renew the TLS certificates of the hosts that are published through the ingress, which is the built-in reverse\n" +
+			"proxy. The cluster obtains and renews these certificates automatically. Without a subcommand, the certificates are listed.",
 		Example: "  isonomia certificates\n  isonomia certificates renew shop.example.org\n  isonomia certificates settings --email ops@example.org",
 		Args:    subcommandOnly,
 		RunE:    list.RunE,
@@ -90,9 +93,10 @@ func newRenewCommand(c *console) *cobra.Command {
 	var detach bool
 	cmd := &cobra.Command{
 		Use:   "renew HOST",
-		Short: "Try for a new certificate now",
-		Long: "Try for a new certificate, with a new key, and wait for the result. This skips the pause after a failure and the check of DNS,\n" +
-			"but not the CA's rate limits. Certificates are renewed in time without it.",
+		Short: "Request a new certificate for a host now",
+		Long: "Request a new certificate with a new key, and wait for the result. The command skips the waiting time after a failed\n" +
+			"request, and skips the DNS check. The CA's rate limits still apply.\n\n" +
+			"You do not normally need this command, because certificates are renewed automatically before they expire.",
 		Example: "  isonomia certificates renew shop.example.org",
 		Args:    between(1, 1),
 		ValidArgsFunction: completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) (hosts []string) {
@@ -105,7 +109,7 @@ func newRenewCommand(c *console) *cobra.Command {
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			cert, err := client.RenewCertificate(cmd.Context(), args[0])
 			if err == nil && !detach {
-				c.sayf("The cluster tries now, and goes on if you press Ctrl-C.")
+				c.sayf("The cluster is requesting the certificate now, and continues even if you press Ctrl-C.")
 				cert, err = awaitRenewal(cmd.Context(), client, cert)
 			}
 			if err != nil {
@@ -132,7 +136,7 @@ func awaitRenewal(ctx context.Context, client *api.Client, old api.Certificate) 
 		if cert.Serial != old.Serial {
 			return cert, nil
 		} else if !cert.Renewing {
-			return cert, &api.Error{Code: api.CodeFailed, Message: old.Host + " got no new certificate: " + cmp.Or(cert.Failure, "it is not published any more"), Hint: cert.DNS}
+			return cert, &api.Error{Code: api.CodeFailed, Message: old.Host + " got no new certificate: " + cmp.Or(cert.Failure, "the host is not published any more"), Hint: cert.DNS}
 		}
 	}
 }

@@ -14,9 +14,11 @@ func newCertificateSettingsCommand(c *console) *cobra.Command {
 	var eabFile string
 	cmd := &cobra.Command{
 		Use:   "settings",
-		Short: "Show or change where certificates are ordered",
-		Long: "Show or change where the cluster orders certificates. The default is Let's Encrypt. Whichever CA it uses, the cluster accepts\n" +
-			"that CA's terms of service for you. Another directory replaces all ordered certificates at once. An empty value restores a default.",
+		Short: "Show or change which CA issues the certificates",
+		Long: "Show or change the ACME CA from which the cluster orders certificates. The default is Let's Encrypt. The cluster accepts the\n" +
+			"terms of service of the chosen CA on your behalf.\n\n" +
+			"If you change --directory, all certificates from the previous CA are replaced immediately. To reset a setting to its\n" +
+			"default, give an empty value.",
 		Example: "  isonomia certificates settings --email ops@example.org\n" +
 			"  isonomia certificates settings --directory https://ca.lan/dir --ca-file ca.pem",
 		Args:              noArguments,
@@ -43,13 +45,13 @@ func newCertificateSettingsCommand(c *console) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.String("directory", "", "`URL` of an ACME directory; or letsencrypt, letsencrypt-staging or local")
-	flags.String("ca-file", "", "for the connection to the directory, trust only the roots in `FILE`")
-	flags.String("email", "", "`ADDRESS` at which the CA reaches you")
-	flags.String("resolver", "", "check DNS records with the server at `IP[:PORT]`")
-	flags.String("eab-key-id", "", "`ID` of the key of an external account (EAB)")
-	flags.StringVar(&eabFile, "eab-key-file", "", "read that key from `FILE`; - is standard input")
-	flags.BoolVar(&req.NewAccount, "new-account", false, "make a new ACME account for the next order")
-	flags.BoolVar(&req.NewRoot, "new-root", false, "replace the local CA, and all that it has signed")
+	flags.String("ca-file", "", "trust only the root certificates in `FILE` when connecting to the ACME directory")
+	flags.String("email", "", "email `ADDRESS` at which the CA can contact you")
+	flags.String("resolver", "", "check DNS records with the DNS server at `IP[:PORT]`")
+	flags.String("eab-key-id", "", "key `ID` for External Account Binding (EAB)")
+	flags.StringVar(&eabFile, "eab-key-file", "", "read the EAB key from `FILE`; - is standard input")
+	flags.BoolVar(&req.NewAccount, "new-account", false, "create a new ACME account for the next order")
+	flags.BoolVar(&req.NewRoot, "new-root", false, "replace the local CA, and all certificates that it has signed")
 	return cmd
 }
 
@@ -78,10 +80,13 @@ func newDNSHookCommand(c *console) *cobra.Command {
 	set := &cobra.Command{
 		Use:   "set NAME -- COMMAND...",
 		Short: "Add or replace a DNS hook",
-		Long: "Add or replace a program that writes DNS records. An ingress chooses it with dns_hook, or in its dns block. Every manager needs\n" +
-			"the program. For DNS-01 it gets three more arguments: present or cleanup, the record's name with a final dot, and its value.\n" +
-			"For a dns block it also gets: list NAME; add NAME TYPE VALUE TTL; delete NAME TYPE VALUE.\n\n" +
-			"Every node can read the command. Logins belong into secrets, which a model passes with dns_env.",
+		Long: "Add or replace a DNS hook, which is a program of yours that writes DNS records at your provider. An ingress (a published\n" +
+			"host) selects a hook with dns_hook, or in its dns block. The program must be installed on every manager.\n\n" +
+			"For a DNS-01 challenge, the program gets three more arguments: the word present or cleanup, the record's name with a final\n" +
+			"dot, and the record's value. For a dns block, the program is also called with \"list NAME\", \"add NAME TYPE VALUE TTL\" and\n" +
+			"\"delete NAME TYPE VALUE\".\n\n" +
+			"Every node can read the hook's command line, so do not put credentials into it. Store credentials as secrets, and pass them\n" +
+			"to the hook with dns_env.",
 		Example:           "  isonomia certificates hook set cloudflare --env CF_TOKEN -- /opt/cf-hook",
 		Args:              between(2, -1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -90,13 +95,13 @@ func newDNSHookCommand(c *console) *cobra.Command {
 			return c.printCertificateSettings(client.SetDNSHook(cmd.Context(), hook))
 		}),
 	}
-	set.Flags().StringSliceVar(&hook.Env, "env", nil, "`NAMES` of the variables that dns_env may set")
-	set.Flags().StringSliceVar(&hook.Systems, "system", nil, "only these `SYSTEMS` may use it")
-	set.Flags().StringVar(&hook.User, "user", "", "run it as `USER` (default: nobody)")
-	set.Flags().DurationVar(&hook.Wait, "wait", 0, "longest `TIME` for a record to reach the name servers (default: 5m)")
+	set.Flags().StringSliceVar(&hook.Env, "env", nil, "`NAMES` of the environment variables that dns_env may set")
+	set.Flags().StringSliceVar(&hook.Systems, "system", nil, "allow only these `SYSTEMS` (deployed projects) to use the hook")
+	set.Flags().StringVar(&hook.User, "user", "", "run the hook as `USER` (default: nobody)")
+	set.Flags().DurationVar(&hook.Wait, "wait", 0, "maximum `TIME` to wait for a record to reach the name servers (default: 5m)")
 	cmd := &cobra.Command{
 		Use:     "hook",
-		Short:   "Set the programs that write DNS records",
+		Short:   "Configure programs (hooks) that write DNS records",
 		Example: set.Example,
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

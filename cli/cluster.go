@@ -26,9 +26,10 @@ func newClusterCommand(c *console) *cobra.Command {
 
 func newClusterShowCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "show",
-		Short:             "Show the settings, and the timeouts that hold",
-		Long:              "Show the cluster's settings, what this node has measured, and the timeouts that it uses. This needs no leader.",
+		Use:   "show",
+		Short: "Show the cluster's settings and the timeouts in effect",
+		Long: "Show the cluster's settings, the latencies that this node has measured, and the timeouts that this node uses. This command\n" +
+			"also works while the cluster has no leader.",
 		Example:           "  isonomia cluster show\n  isonomia cluster show --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -47,10 +48,11 @@ func newClusterSetCommand(c *console) *cobra.Command {
 		Use:   "set NAME=VALUE",
 		Short: "Change a setting of the cluster",
 		Long: "Change a setting on all nodes.\n\n" +
-			"timing says how soon a silent leader is replaced and a silent node is marked down. With auto, the default, the timeouts\n" +
-			"follow the measured round trips. lan keeps them short. wan assumes round trips of at least 400 ms.\n\n" +
-			"generations is how many deployments of each system the history keeps for a rollback, from 2 to 50. Older ones are dropped\n" +
-			"at once, and isonomia gc then frees their packages.",
+			"The setting timing controls how soon an unresponsive leader is replaced, and how soon an unresponsive node is marked as\n" +
+			"down. With auto, the default, the timeouts adapt to the measured round-trip times. With lan, the timeouts stay short. With\n" +
+			"wan, they assume round trips of at least 400 ms.\n\n" +
+			"The setting generations is the number of deployments of each project that the history keeps for rollbacks, from 2 to 50.\n" +
+			"Older deployments are removed from the history immediately, and isonomia gc can then delete their images and packages.",
 		Example:           "  isonomia cluster set timing=wan\n  isonomia cluster set generations=10",
 		Args:              exactlyOne,
 		ValidArgsFunction: cobra.FixedCompletions([]string{"timing=auto", "timing=lan", "timing=wan", "generations="}, cobra.ShellCompDirectiveNoFileComp),
@@ -109,7 +111,7 @@ func printCluster(c *console, cluster api.Cluster) error {
 	span("election timeout", t.ElectionTimeout, 10*time.Millisecond, "")
 	span("node down after", t.DownAfter, 100*time.Millisecond, " of silence")
 	if t.Backoff > 1 {
-		b.WriteString("\nThe timeouts are longer for a while: this node was overloaded, or lost its leader several times.\n")
+		b.WriteString("\nThe timeouts are temporarily longer, because this node was overloaded or lost contact with the leader several times.\n")
 	}
 	_, err := fmt.Fprint(c.out, b.String())
 	return err

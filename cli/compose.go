@@ -38,13 +38,14 @@ type composition struct {
 // composeFlags is projectFlags for a command that also takes a directory.
 func (c *console) composeFlags(cmd *cobra.Command) {
 	c.projectFlags(cmd)
-	cmd.Long += "\n\nDIR may also be a Compose file, or a directory that has one and no model."
+	cmd.Long += "\n\nDIR can also be the path of a Compose file. A directory is deployed as a Compose project if it contains a Compose file and\n" +
+		"no HCL model (files named *.hcl)."
 }
 
 func (c *console) projectFlags(cmd *cobra.Command) {
 	flags, opts := cmd.Flags(), &c.compose.flags
-	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "Compose `FILE`; each overrides those before it (repeatable)")
-	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "`FILE` with the variables of a Compose file, instead of .env (repeatable)")
+	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "Compose `FILE` to read; later files override earlier files (repeatable)")
+	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "read the variables of the Compose file from `FILE` instead of .env (repeatable)")
 	flags.StringSliceVar(&opts.Profiles, "profile", nil, "also run the Compose services of this `PROFILE` (repeatable)")
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	_ = cmd.MarkFlagFilename("env-file")
@@ -52,7 +53,7 @@ func (c *console) projectFlags(cmd *cobra.Command) {
 }
 
 func (c *console) retranslateFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&c.compose.retranslate, "retranslate", false, "give effect to the keys of a Compose file that had none when an earlier release deployed it")
+	cmd.Flags().BoolVar(&c.compose.retranslate, "retranslate", false, "apply the Compose keys that were ignored when an earlier release of Isonomia deployed this project")
 }
 
 // options returns what to load for a command's argument, and whether that is a Compose project.
@@ -89,7 +90,7 @@ func (p *composition) relocateAll(texts []string) {
 // loadCompose is loadModel for a Compose project.
 func (c *console) loadCompose(ctx context.Context, opts compose.Options, load client.LoadOptions) (*client.Model, error) {
 	if len(load.Values) > 0 {
-		return nil, usagef("set its variables in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file")
+		return nil, usagef("set the variables of a Compose file in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file; they apply only to HCL models")
 	}
 	var err error
 	if c.compose.load == nil {
@@ -137,7 +138,7 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 		}
 	}
 	if repeated > 0 && c.compose.model == nil {
-		c.note("the Compose files still have " + count(repeated, "warning") + " of the last deployment. To see them again: isonomia config check")
+		c.note("the Compose files still have " + count(repeated, "warning") + " of the last deployment. To see the warnings again: isonomia config check")
 	}
 	c.compose.model = m
 	return warnings, nil
@@ -163,9 +164,11 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 func newConfigConvertCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "convert [DIR]",
-		Short: "Print the model for a Compose file",
-		Long: "Print the model that isonomia deploy makes of the Compose project in DIR (default: the current directory). Passwords from env\n" +
-			"files appear as secrets, without their values. No node, registry or builder is asked.",
+		Short: "Print the HCL model that a Compose file is translated into",
+		Long: "Print the HCL model that isonomia deploy generates from the Compose project in DIR (default: the current directory). An HCL\n" +
+			"model is Isonomia's own format for describing services.\n\n" +
+			"Passwords from env files appear as references to secrets, without their values. The command does not contact a node or a\n" +
+			"registry, and builds no image.",
 		Example: "  isonomia config convert compose.yaml\n  isonomia config convert -f compose.yaml -f production.yaml > services.hcl",
 		Args:    oneOrNone,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -48,7 +48,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	case op.project.fromCluster && (opts.Deployed == nil || opts.Deployed.Project == nil):
 		return nil, noStoredProject(system, opts.Deployed != nil)
 	case op.project.fromCluster:
-		op.sayf("Using the Compose files and variables that the cluster keeps of generation %d.", opts.Deployed.Generation)
+		op.sayf("Using the Compose files and variables that the cluster keeps from generation %d.", opts.Deployed.Generation)
 		project = compose.LoadStored(ctx, opts)
 	case opts.Deployed != nil:
 		project = compose.Load(ctx, opts)
@@ -95,7 +95,7 @@ func (op *operation) checkSupport(has api.ImageReply) error {
 	if lacking == "" {
 		return nil
 	}
-	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade them: isonomia members shows their versions."}
+	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade the nodes. isonomia members shows the version of each node."}
 }
 
 // lastDeployment returns nil if no Compose project was deployed as the system.
@@ -118,10 +118,10 @@ func (op *operation) lastDeployment(ctx context.Context, system string) (*compos
 
 func noStoredProject(system string, wasDeployed bool) error {
 	e := &api.Error{Code: api.CodeNotFound, Message: "there is no Compose file here, and no Compose project was deployed as system " + system,
-		Hint: "Change to the project's directory, or name its file with -f."}
+		Hint: "Change to the project's directory, or specify the Compose file with -f."}
 	if wasDeployed {
-		e.Message = "there is no Compose file here, and the cluster has none for system " + system
-		e.Hint = "Deploy it once from its directory. From then on the cluster keeps its files."
+		e.Message = "there is no Compose file here, and the cluster has no stored Compose file for system " + system
+		e.Hint = "Deploy the project once from its directory. From then on, the cluster keeps a copy of the Compose files."
 	}
 	return e
 }
@@ -131,7 +131,7 @@ func (op *operation) addProject() {
 	m := op.compose.model
 	op.req.Only = m.Selected
 	if len(m.KeptBuilds) > 0 {
-		op.sayf("Not building %s again: --build does that.", strings.Join(m.KeptBuilds, ", "))
+		op.sayf("Not building %s again. To rebuild, add --build.", strings.Join(m.KeptBuilds, ", "))
 	}
 	if !op.project.keepsProjects {
 		return
@@ -139,7 +139,7 @@ func (op *operation) addProject() {
 	project := m.Stored()
 	encoded, _ := json.Marshal(project) // plain data always encodes
 	if isTooLargeToKeep(encoded) {
-		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they have more than %d KB when compressed", state.MaxProjectBytes>>10))
+		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they are larger than %d KB when compressed", state.MaxProjectBytes>>10))
 		return
 	}
 	var stored []byte

@@ -16,8 +16,8 @@ import (
 func newConfigCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "Check and format a model, and show the deployed one",
-		Example: "  isonomia config check ./mysystem\n  isonomia config fmt ./mysystem",
+		Short:   "Check, convert and show Compose files and HCL models",
+		Example: "  isonomia config check\n  isonomia config show --system shop\n  isonomia config fmt ./shop",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -29,10 +29,12 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 	var given []config.Argument
 	cmd := &cobra.Command{
 		Use:   "check [DIR]",
-		Short: "Find mistakes in a model, without a cluster",
-		Long: "Read the model in DIR (default: the current directory) as isonomia deploy does, and report its mistakes with file and line.\n" +
-			"No node is asked. To check what depends on the nodes, for example where services go, use isonomia plan.",
-		Example:           "  isonomia config check ./mysystem\n  isonomia config check --var-file prod.vars.hcl",
+		Short: "Check a Compose file or HCL model, without a cluster",
+		Long: "Read the Compose project or HCL model in DIR (default: the current directory) in the same way as isonomia deploy, and report\n" +
+			"each mistake with its file and line.\n\n" +
+			"The command does not contact a node. To check things that depend on the nodes, such as where services would run, use\n" +
+			"isonomia plan.",
+		Example:           "  isonomia config check\n  isonomia config check ./shop\n  isonomia config check --var-file prod.vars.hcl",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -83,10 +85,10 @@ func newConfigFormatCommand(c *console) *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
 		Use:   "fmt [DIR]",
-		Short: "Format the files of a model",
-		Long: "Write the files *.hcl in DIR (default: the current directory) in the usual layout, and print the names of those that changed. Their\n" +
-			"meaning stays. Files *.hcl.json are left alone.",
-		Example:           "  isonomia config fmt ./mysystem\n  isonomia config fmt --check   # only fails if a file would change",
+		Short: "Format the files of an HCL model",
+		Long: "Rewrite the *.hcl files in DIR (default: the current directory) in the standard format, and print the names of the files\n" +
+			"that changed. Formatting does not change their meaning. The command does not touch *.hcl.json files or Compose files.",
+		Example:           "  isonomia config fmt ./shop\n  isonomia config fmt --check   # change nothing; fail if a file would change",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -98,7 +100,7 @@ func newConfigFormatCommand(c *console) *cobra.Command {
 				return printList(c, changed)
 			}
 			if check && len(changed) > 0 {
-				return &api.Error{Code: api.CodeFailed, Message: "not in the usual layout: " + strings.Join(changed, ", "), Hint: "isonomia config fmt formats them"}
+				return &api.Error{Code: api.CodeFailed, Message: "these files are not in the usual layout: " + strings.Join(changed, ", "), Hint: "to format the files, run isonomia config fmt"}
 			}
 			for _, name := range changed {
 				fmt.Fprintln(c.out, name)

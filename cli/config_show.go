@@ -20,11 +20,11 @@ func newConfigShowCommand(c *console) *cobra.Command {
 	var generation uint64
 	cmd := &cobra.Command{
 		Use:   "show [FILE]",
-		Short: "Print the Compose files or the model that are deployed",
-		Long: "Print the files of the newest deployment that has succeeded, with the values of its variables, or only FILE. Secrets appear\n" +
-			"by name.\n\n" +
-			"For a Compose project these are its YAML files, as they were written, also after isonomia down. The file compose.hcl is the\n" +
-			"model that they were translated to.",
+		Short: "Print the deployed Compose files or HCL model",
+		Long: "Print the files of the newest successful deployment, and the values of its variables. With FILE, print only that file.\n" +
+			"Secrets appear by name, without their values.\n\n" +
+			"For a Compose project, the command prints the YAML files as you wrote them, even after isonomia down. To see the HCL model\n" +
+			"that Isonomia generated from those files, give compose.hcl as FILE.",
 		Example:           "  isonomia config show\n  isonomia config show --system shop compose.yaml > compose.yaml\n  isonomia config show --generation 12",
 		Args:              oneOrNone,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -50,7 +50,7 @@ func newConfigShowCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &system)
-	cmd.Flags().Uint64Var(&generation, "generation", 0, "the model of the generation with this `NUMBER` in the history")
+	cmd.Flags().Uint64Var(&generation, "generation", 0, "show the files of an earlier deployment, by its generation `NUMBER` in the history")
 	return cmd
 }
 
@@ -94,7 +94,7 @@ func (m *deployedFiles) narrowTo(name string) error {
 	}
 	if !ok {
 		all := append(state.SortedKeys(m.ComposeFiles), state.SortedKeys(m.Files)...)
-		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the model has no file %q", name), Hint: "it has " + strings.Join(all, ", ")}
+		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the deployed project or model has no file %q", name), Hint: "its files are " + strings.Join(all, ", ")}
 	}
 	m.Files = map[string][]byte{name: text}
 	m.ComposeFiles = nil

@@ -158,7 +158,7 @@ func (c *console) needsYes(yes bool, command string) error {
 	if yes || !c.cannotAsk() {
 		return nil
 	}
-	return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", command)
+	return usagef("add --yes to go ahead without being asked for confirmation", "%s asks for confirmation before it changes anything, and there is no terminal to ask on", command)
 }
 
 // cannotAsk reports whether there is nobody to answer a question.
@@ -168,7 +168,7 @@ func (c *console) cannotAsk() bool { return !c.canAsk || c.json }
 // an error with api.CodeAborted. Without a terminal, or under --json, it returns a usage error.
 func (c *console) confirm(ctx context.Context, question string) error {
 	if c.cannotAsk() {
-		return usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
+		return usagef("add --yes to go ahead without being asked for confirmation", "cannot ask for confirmation: %q needs a terminal", question)
 	}
 	fmt.Fprintf(c.err, "%s [y/N] ", c.targeted(question))
 	answer := make(chan string, 1)

@@ -22,15 +22,15 @@ func (c *console) completeContexts(*cobra.Command, []string, string) ([]cobra.Co
 func newContextCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "context",
-		Short: "List and choose the clusters that you are logged in to",
-		Long: "A context is a login with a name. Commands use that of --context or $ISONOMIA_CONTEXT, or else the current one.\n" +
-			"isonomia login and isonomia node add make contexts.",
+		Short: "List and select the clusters that you are logged in to",
+		Long: "A context is a named login to a cluster. Commands use the context that --context or $ISONOMIA_CONTEXT names, or otherwise\n" +
+			"the current context. isonomia login and isonomia node add create contexts.",
 		Example: "  isonomia context list\n  isonomia context use prod\n  isonomia status --context staging",
 		Args:    subcommandOnly,
 		RunE:    func(*cobra.Command, []string) error { return c.listContexts() },
 	}
 	cmd.AddCommand(&cobra.Command{
-		Use: "list", Short: "List the contexts, with their managers", Example: "  isonomia context list",
+		Use: "list", Short: "List the contexts, with the manager nodes of each cluster", Example: "  isonomia context list",
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: cmd.RunE,
 	}, &cobra.Command{
@@ -41,18 +41,18 @@ func newContextCommand(c *console) *cobra.Command {
 				return err
 			}
 			if err := c.connect(); err == nil && c.contextInUse() != args[0] {
-				c.note("commands here still go to " + c.cluster() + ", unless you give --context")
+				c.note("commands on this machine still go to " + c.cluster() + ", unless you give --context")
 			}
 			return c.contextChanged(args[0], "is the current one")
 		},
 	}, &cobra.Command{
-		Use: "rename NAME NEW", Short: "Give a context another name", Example: "  isonomia context rename default prod",
+		Use: "rename NAME NEW", Short: "Rename a context", Example: "  isonomia context rename default prod",
 		Args: between(2, 2), ValidArgsFunction: oneArgument(c.completeContexts),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if err := c.contexts().Rename(args[0], args[1]); err != nil {
 				return err
 			}
-			return c.contextChanged(args[1], "is the former "+args[0])
+			return c.contextChanged(args[1], "is the new name of context "+args[0])
 		},
 	}, newContextRemoveCommand(c))
 	return cmd
@@ -61,14 +61,14 @@ func newContextCommand(c *console) *cobra.Command {
 func newContextRemoveCommand(c *console) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Delete a login from this machine", Example: "  isonomia context remove staging",
+		Use: "remove NAME", Short: "Delete a context and its login from this machine", Example: "  isonomia context remove staging",
 		Args: exactlyOne, ValidArgsFunction: oneArgument(c.completeContexts),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.contexts().Check(args[0]); err != nil {
 				return err
 			}
 			if !yes {
-				if err := c.confirm(cmd.Context(), "Delete the login of context "+args[0]+"? A new one needs an invitation."); err != nil {
+				if err := c.confirm(cmd.Context(), "Delete the login of context "+args[0]+"? To log in again, you will need a new invitation."); err != nil {
 					return err
 				}
 			}
@@ -78,7 +78,7 @@ func newContextRemoveCommand(c *console) *cobra.Command {
 			return c.contextChanged(args[0], "is removed")
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 

@@ -67,7 +67,7 @@ func (c *console) showCopies(ctx context.Context, client *api.Client, system, se
 	case c.json:
 		err = printList(c, list)
 	case len(list) == 0:
-		c.sayf("No copy is known. If data were lost: isonomia snapshots import --help, or isonomia restore --help for --empty")
+		c.sayf("No copy of the data is known. If the data was lost, see isonomia snapshots import --help, or --empty in isonomia restore --help")
 	default:
 		_, err = fmt.Fprint(c.out, renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}

@@ -23,10 +23,13 @@ func newCopyCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cp SOURCE DESTINATION",
 		Short: "Copy files between this machine and a service",
-		Long: "Copy a file or a directory to or from a running service. One side is SERVICE[@NODE]:PATH. That path is absolute, below the\n" +
-			"service's working directory, or below ~, its home. The other side is a path on this machine, or - for a tar archive.\n\n" +
-			"If the destination is a directory, the source goes into it; DIR/. copies only the contents. Links in a directory are copied as\n" +
-			"links. Files are read and written as the service's user. What is outside its volumes and state is lost at its next start.",
+		Long: "Copy a file or a directory to or from a running service. One argument is SERVICE[@NODE]:PATH. PATH is absolute, relative to\n" +
+			"the service's working directory, or relative to the service's home directory if it starts with ~. The other argument is a\n" +
+			"path on this machine, or - for a tar archive on standard input or output.\n\n" +
+			"If the destination is a directory, the source is copied into that directory. Write DIR/. to copy only the contents of a\n" +
+			"directory. Symbolic links inside a directory are copied as links.\n\n" +
+			"Files are read and written as the service's user. Files that you copy to a place outside the service's volumes or data\n" +
+			"directory are lost when the service next starts.",
 		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t\n  isonomia cp db.sql db:/tmp/",
 		Args:    between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -45,7 +48,7 @@ func newCopyCommand(c *console) *cobra.Command {
 			case local == standardStream && req.Upload:
 				err = client.Copy(cmd.Context(), req, c.in, io.Discard, c.note)
 			case local == standardStream && c.live:
-				return usagef("redirect the output, or name a path", "a tar archive is not for a terminal")
+				return usagef("redirect the output, or give a destination path", "refusing to write a tar archive to a terminal")
 			case local == standardStream:
 				return client.Copy(cmd.Context(), req, http.NoBody, c.out, c.note)
 			case req.Upload:
@@ -61,7 +64,7 @@ func newCopyCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &req.System)
 	instanceFlags(cmd, &req.User)
-	cmd.Flags().BoolVarP(&req.Owners, "archive", "a", false, "keep users and groups; in the service, write as its root")
+	cmd.Flags().BoolVarP(&req.Owners, "archive", "a", false, "preserve file owners and groups; files are written into the service as its root user")
 	return cmd
 }
 
@@ -110,7 +113,7 @@ func (c *console) copyFrom(ctx context.Context, client *api.Client, req api.Copy
 	if os.Geteuid() == 0 {
 		to = to.WithOwners(req.Owners)
 	} else if req.Owners {
-		c.note("the files become yours: only root can keep their owners. A tar archive has them: copy to -")
+		c.note("the files become yours, because only root can keep their owners. To keep the owners in a tar archive, copy to -")
 	}
 	return piped(func(w io.Writer) error { return client.Copy(ctx, req, http.NoBody, w, c.note) },
 		func(r io.Reader) error { return filecopy.Unpack(r, to, req.Top, c.note) })

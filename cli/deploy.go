@@ -57,14 +57,18 @@ func newDeployCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: deployKind}
 	cmd := &cobra.Command{
 		Use:   "deploy [DIR]",
-		Short: "Deploy the model in a directory, and wait until it runs",
-		Long: "Deploy the model in DIR: its files *.hcl and *.hcl.json (default: the current directory). Packages are sent to the\n" +
-			"node and built, the plan is shown, and you are asked. Then the command waits until every service is active and\n" +
-			"healthy.\n\n" +
-			"If a service fails, everything goes back to what ran before, and the exit code is 4. Ctrl-C ends only the waiting,\n" +
-			"not the deployment.\n\n" +
-			"Each image's tag is looked up again, and each Dockerfile is built. isonomia up is this command with Docker's defaults.",
-		Example:           "  isonomia deploy ./mysystem\n  isonomia deploy compose.yaml\n  isonomia deploy --yes --timeout 5m ./mysystem\n  isonomia deploy --yes --no-wait --system staging",
+		Short: "Deploy a Compose project or HCL model, and wait until it runs",
+		Long: "Deploy the Compose project or HCL model in DIR (default: the current directory). An HCL model describes services in\n" +
+			"Isonomia's own format, in files named *.hcl and *.hcl.json.\n\n" +
+			"The command uploads and builds the images and packages, shows a plan of the changes, and asks for confirmation. It then\n" +
+			"waits until every service is running and healthy. Ctrl-C stops only the waiting; the deployment continues.\n\n" +
+			"If a service fails, the whole deployment is rolled back to what ran before, and the exit code is 4.\n\n" +
+			"Every deploy looks up each image's tag in its registry again, and builds each Dockerfile. isonomia up is the same command\n" +
+			"with the defaults of Docker Compose.",
+		Example: "  isonomia deploy compose.yaml\n" +
+			"  isonomia deploy ./shop\n" +
+			"  isonomia deploy --yes --timeout 5m ./shop\n" +
+			"  isonomia deploy --yes --no-wait --system staging",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -81,7 +85,7 @@ func (op *operation) deployFlags(cmd *cobra.Command) {
 	op.flags(cmd)
 	op.options.register(cmd)
 	op.volumesFlag(cmd)
-	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the running system, even if this model seems unrelated to it")
+	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the services that are deployed under this name, even if the new files seem unrelated to them")
 }
 
 func (op *operation) runDeploy(ctx context.Context, dir string) error {
@@ -90,7 +94,7 @@ func (op *operation) runDeploy(ctx context.Context, dir string) error {
 	}
 	err := op.deploy(ctx, dir)
 	if !op.accepted && op.lostManager(ctx, err) {
-		op.sayf("The manager that had the packages was lost. Beginning again.")
+		op.sayf("The manager that had the uploaded packages was lost. Beginning again with another manager.")
 		return op.deploy(ctx, dir)
 	}
 	return err
@@ -109,24 +113,26 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 func (op *operation) volumesFlag(cmd *cobra.Command) { abandonFlag(cmd, &op.req.AbandonVolumes) }
 
 func abandonFlag(cmd *cobra.Command, abandon *bool) {
-	cmd.Flags().BoolVar(abandon, "abandon-volumes", false, "go on even if a service would no longer see the data in one of its volumes")
+	cmd.Flags().BoolVar(abandon, "abandon-volumes", false, "continue even if a service would lose access to the data in one of its volumes")
 }
 
 func newUndeployCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: undeployKind}
 	cmd := &cobra.Command{
 		Use:   "undeploy [SERVICE...]",
-		Short: "Stop services, or the whole system, and free their ports",
-		Long: "Stop the given services, or the whole system, and free their ports. Their data stay where they are, and are used\n" +
-			"when the services are deployed again.\n\n" +
-			"With --delete-state the data are deleted once everything has stopped. A last snapshot of each service is kept;\n" +
-			"isonomia gc --keep 0 deletes it. Ctrl-C ends only the waiting; isonomia abort also prevents the deletion.",
-		Example:           "  isonomia undeploy web\n  isonomia undeploy --yes\n  isonomia undeploy staff --delete-state",
+		Short: "Stop and remove services, and free their ports",
+		Long: "Stop and remove the given services, and free their ports. If you name no service, the whole system (the deployed Compose\n" +
+			"project or HCL model) is removed. The data of the services stays on the nodes, and is used again when you deploy the\n" +
+			"services again.\n\n" +
+			"With --delete-state, the data is deleted once the services have stopped. A last snapshot of each service is kept, which you\n" +
+			"can delete with isonomia gc --keep 0.\n\n" +
+			"Ctrl-C stops only the waiting. To cancel the operation and prevent the deletion, run isonomia abort.",
+		Example:           "  isonomia undeploy web\n  isonomia undeploy --yes\n  isonomia undeploy db --delete-state",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.req.Services = args
 			if op.deleteState && op.noWait {
-				return usagef("leave one of them out", "--delete-state has to wait until the services have stopped, so it excludes --no-wait")
+				return usagef("use only one of the two flags", "--delete-state cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}
 			if err := op.begin(); err != nil {
 				return err
@@ -146,13 +152,15 @@ func newRollbackCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: rollbackKind}
 	cmd := &cobra.Command{
 		Use:   "rollback",
-		Short: "Go back to what ran before the last deployment",
-		Long: "Go back to what ran before the last deployment that succeeded, or to a generation of isonomia history. This makes a\n" +
-			"new generation with the old content. A second rollback goes one step further back.\n\n" +
-			"Secrets that the undone deployments have set get their earlier values back, unless you give --keep-secrets.\n\n" +
-			"The data of services stay as they are. With --with-state, services with managed state also get their old data\n" +
-			"back, if they or a service that uses them changed since. The data come from the snapshot taken when they were replaced,\n" +
-			"or the last one before that. The current data are kept as a snapshot; isonomia restore SERVICE brings them back.",
+		Short: "Roll back to what ran before the last deployment",
+		Long: "Roll back to what ran before the last successful deployment. With --to, roll back to a specific generation, which is a\n" +
+			"numbered deployment in isonomia history. A rollback creates a new generation with the old configuration. A second rollback\n" +
+			"goes one step further back.\n\n" +
+			"Secrets that were set by the undone deployments return to their earlier values, unless you give --keep-secrets.\n\n" +
+			"By default, the data of services does not change. With --with-state, volumes and databases that Isonomia manages also get\n" +
+			"their old data back, if they or a service that uses them have changed since that generation. The old data comes from the\n" +
+			"snapshot that was taken when the service was updated, or from the last snapshot before that. The current data is first saved\n" +
+			"as a snapshot, and isonomia restore SERVICE brings it back.",
 		Example:           "  isonomia rollback\n  isonomia rollback --yes --to 12\n  isonomia rollback --with-state",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -168,25 +176,25 @@ func newRollbackCommand(c *console) *cobra.Command {
 	}
 	op.flags(cmd)
 	dryRunFlag(cmd, &op.dryRun)
-	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "`GENERATION` to go back to (default: the one before)")
+	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "roll back to this `GENERATION` number from the history (default: the previous generation)")
 	op.volumesFlag(cmd)
-	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also bring back the data of that time")
-	cmd.Flags().BoolVar(&op.req.KeepSecrets, "keep-secrets", false, "keep the present values of secrets, for a password that was changed on purpose")
+	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also restore the data of volumes and databases to that time")
+	cmd.Flags().BoolVar(&op.req.KeepSecrets, "keep-secrets", false, "keep the current values of secrets, for example a password that you changed on purpose")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeGenerations(c))
 	return cmd
 }
 
 func (op *operation) flags(cmd *cobra.Command) {
 	op.waitFlags(cmd)
-	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask for confirmation")
 }
 
 // waitFlags adds the flags that every operation has, whether or not it asks for confirmation.
 func (op *operation) waitFlags(cmd *cobra.Command) {
 	systemFlag(cmd, &op.req.System)
 	flags := cmd.Flags()
-	flags.BoolVar(&op.noWait, "no-wait", false, "return at once, without waiting for the end")
-	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; the node goes on with the whole command (default: wait until it ends)")
+	flags.BoolVar(&op.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")
+	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; the operation continues in the cluster (default: wait until it has finished)")
 	flags.StringVar(&op.why, "why", "", "`REASON` to show in isonomia history")
 }
 
@@ -327,7 +335,7 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 		return op.checkNoDataAtStake()
 	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:
 		ch.Replace = true // if the answer is yes
-		return op.confirm(ctx, fmt.Sprintf("This model has nothing to do with %s, which it would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
+		return op.confirm(ctx, fmt.Sprintf("These files seem unrelated to the running services %s, which the deployment would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
 	case op.yes, op.adjusts() && (len(others) == 0 || op.kind != stopKind):
 		return nil
 	case op.adjusts():

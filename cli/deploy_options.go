@@ -38,22 +38,22 @@ type deployOptions struct {
 // register adds the flags. The present values are their defaults.
 func (o *deployOptions) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	policy := "as pull_policy says, and else always"
+	policy := "follow pull_policy; without one, always"
 	if o.isUp {
-		policy = "as pull_policy says, and else only if it is missing"
-		flags.BoolVar(&o.build, "build", false, "build the images of services with build, even if they have a deployed one")
+		policy = "follow pull_policy; without one, only if the image is missing"
+		flags.BoolVar(&o.build, "build", false, "rebuild the images of services that have a build section, even if an image is already deployed")
 	} else {
-		flags.StringSliceVar(&o.services, "service", nil, "apply only the changes of this `SERVICE` of a Compose file, and of what it needs (repeatable)")
+		flags.StringSliceVar(&o.services, "service", nil, "apply only the changes to this `SERVICE` of a Compose file, and to its dependencies (repeatable)")
 		_ = cmd.RegisterFlagCompletionFunc("service", cobra.NoFileCompletions)
 	}
-	flags.StringVar((*string)(&o.pull), "pull", string(pullByPolicy), "`WHEN` to ask the registry for an image: always, missing, never, or policy ("+policy+")")
+	flags.StringVar((*string)(&o.pull), "pull", string(pullByPolicy), "`WHEN` to pull an image from its registry: always, missing, never, or policy ("+policy+")")
 	_ = cmd.RegisterFlagCompletionFunc("pull", cobra.FixedCompletions([]string{"always", "missing", "never", "policy"}, cobra.ShellCompDirectiveNoFileComp))
-	flags.BoolVar(&o.noBuild, "no-build", false, "build no image of a Compose file; services keep their deployed ones")
-	flags.BoolVar(&o.noDeps, "no-deps", false, "leave the dependencies of the named services as they are")
+	flags.BoolVar(&o.noBuild, "no-build", false, "do not build the images of a Compose file; services keep their deployed images")
+	flags.BoolVar(&o.noDeps, "no-deps", false, "do not update the dependencies of the named services")
 	flags.BoolVar(&o.removeOrphans, "remove-orphans", !o.isUp, "stop the services that are no longer in the Compose file")
-	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if nothing about them has changed")
-	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "start the services that a person has stopped")
-	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service of a first deployment fails, leave the others running")
+	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if their configuration and images have not changed")
+	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "also start the services that a user has stopped")
+	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service fails in the first deployment, leave the other services running")
 }
 
 func (o *deployOptions) check() error {
@@ -61,7 +61,7 @@ func (o *deployOptions) check() error {
 	case !slices.Contains([]pullMode{"", pullByPolicy, pullAlways, pullMissing, pullNever}, o.pull):
 		return usagef("write always, missing, never or policy", "--pull cannot be %q", o.pull)
 	case o.build && o.noBuild:
-		return usagef("leave one of them out", "--build and --no-build exclude each other")
+		return usagef("use only one of the two flags", "--build and --no-build exclude each other, so they cannot be used together")
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (op *operation) applyOptions(ctx context.Context, m *client.Model) error {
 func (op *operation) checkOptionsOfModel(ctx context.Context) error {
 	o := &op.options
 	if len(o.services) > 0 {
-		return usagef("deploy the whole model", "only the services of a Compose file can be deployed one by one")
+		return usagef("deploy the whole HCL model, without naming services", "only the services of a Compose file can be deployed one by one")
 	}
 	if o.isUp && o.pull == pullByPolicy {
 		o.pull = pullMissing

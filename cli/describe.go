@@ -37,7 +37,7 @@ func (d *describer) toFile() bool { return d.output != "" && d.output != "-" }
 // needsFile keeps what people cannot read off a terminal.
 func (d *describer) needsFile(example string) error {
 	if _, isTerminal := terminal(d.out); isTerminal && !d.toFile() && !d.json {
-		return usagef("add -o "+example, "the result is a file, and standard output is a terminal")
+		return usagef("add -o "+example, "the output is meant for a file, but standard output is a terminal")
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func titled(g api.Graph, args []string) api.Graph {
 }
 
 func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, error) {
-	forModel := "for the model in this directory: " + cmd.CommandPath() + " ."
+	forModel := "to use the project or model in this directory: " + cmd.CommandPath() + " ."
 	if len(args) > 0 {
 		m, err := d.loadModel(cmd.Context(), args[0], client.LoadOptions{Values: d.given})
 		if err != nil {
@@ -93,7 +93,7 @@ func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, erro
 		return graph.Labelled(graph.OfModel(d.name, m.Config), m.Config, labels), nil
 	}
 	if len(d.given) > 0 {
-		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model")
+		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model as an argument")
 	}
 	g, err := d.deployed(cmd.Context())
 	var e *api.Error
@@ -114,7 +114,7 @@ func (d *describer) deployed(ctx context.Context) (api.Graph, error) {
 	if api.CodeOf(err) == api.CodeNoQuorum {
 		g, err = node.Graph(ctx, d.name, false)
 		if _, told := node.Stale(); err == nil && !told {
-			d.warn("no leader answers; this is the system as this node knows it")
+			d.warn("no leader answers; this is the system as this node knows it, which may be out of date")
 		}
 	}
 	if err != nil || g.Generation > 0 {
@@ -125,5 +125,5 @@ func (d *describer) deployed(ctx context.Context) (api.Graph, error) {
 		return g, err
 	}
 	return g, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", d.name),
-		Hint: "name the directory of a model, or with --system one that is deployed: " + cmp.Or(strings.Join(status.Others, ", "), "there is none")}
+		Hint: "give the directory of a project or model, or use --system with one of the deployed systems: " + cmp.Or(strings.Join(status.Others, ", "), "there is none")}
 }

@@ -54,11 +54,13 @@ func newDevCommand(c *console) *cobra.Command {
 	var data, system string
 	cmd := &cobra.Command{
 		Use:   "dev [DIR]",
-		Short: "Run a whole cluster on this machine, to try things out",
-		Long: "Run a whole cluster on this machine. Its nodes are named n1, n2 and so on, and have the addresses 127.0.0.1, 127.0.0.2\n" +
-			"and so on. If DIR is given, its model is deployed. The command shows events until Ctrl-C; then all nodes and services\n" +
-			"stop, and their data are removed unless --data was given.",
-		Example:           "  isonomia dev\n  isonomia dev --nodes 5 ./examples/stafftracker\n  isonomia dev --data /tmp/cluster --port 9000 ./mysystem",
+		Short: "Run a test cluster on this machine, to try things out",
+		Long: "Run a whole cluster on this machine, for trying out Isonomia or a project. The nodes are named n1, n2 and so on, and have\n" +
+			"the addresses 127.0.0.1, 127.0.0.2 and so on. If you give DIR, the Compose project or HCL model in that directory is\n" +
+			"deployed.\n\n" +
+			"The command shows the cluster's events until you press Ctrl-C. All nodes and services then stop, and their data is deleted\n" +
+			"unless you gave --data.",
+		Example:           "  isonomia dev\n  isonomia dev --nodes 5 ./shop\n  isonomia dev --data /tmp/cluster --port 9000 compose.yaml",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -74,7 +76,7 @@ func newDevCommand(c *console) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&count, "nodes", 3, "`NUMBER` of nodes")
 	cmd.Flags().IntVar(&d.port, "port", 7878, "UDP `PORT` of every node")
-	cmd.Flags().StringVar(&data, "data", "", "`DIR` for the nodes' data, which is kept (default: a temporary one)")
+	cmd.Flags().StringVar(&data, "data", "", "keep the data of the nodes in `DIR` (default: a temporary directory that is deleted on exit)")
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
 	c.composeFlags(cmd)
@@ -88,7 +90,7 @@ func newDevCommand(c *console) *cobra.Command {
 // prepare finds the binary and makes the directory of the cluster.
 func (d *devCluster) prepare(data string) (err error) {
 	if d.exe, err = os.Executable(); err != nil {
-		return fmt.Errorf("find own executable: %w", err)
+		return fmt.Errorf("find the path of this program: %w", err)
 	}
 	if data == "" {
 		if d.dir, err = os.MkdirTemp(bigtemp.Dir(), "isonomia-dev-"); err != nil {
@@ -120,7 +122,7 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 			return d.interrupted(ctx, err)
 		}
 	}
-	d.sayf("Ctrl-C ends the cluster. What happens meanwhile:")
+	d.sayf("Ctrl-C ends the cluster. Until then, its events appear here:")
 	return d.interrupted(ctx, d.follow(ctx))
 }
 
@@ -128,7 +130,7 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 func (d *devCluster) serveDashboard(ctx context.Context) (stop func()) {
 	local, err := listenForUI(uiPort, false)
 	if err != nil {
-		d.warn("there is no dashboard: " + err.Error())
+		d.warn("the dashboard could not be started: " + err.Error())
 		return func() {}
 	}
 	client := api.NewClientOver(d.dir, func(ctx context.Context) (conn net.Conn, err error) {
@@ -145,7 +147,7 @@ func (d *devCluster) serveDashboard(ctx context.Context) (stop func()) {
 	serving.Go(func() {
 		defer client.Close()
 		if err := local.Serve(ctx, dashboard.Files, client); err != nil {
-			d.warn("the dashboard has ended: " + err.Error())
+			d.warn("the dashboard has stopped: " + err.Error())
 		}
 	})
 	return func() { cancel(); serving.Wait() }
@@ -187,7 +189,7 @@ func (d *devCluster) end() error {
 	}
 	wg.Wait()
 	if !child.Sweep(d.dir, child.EndLimit) {
-		return fmt.Errorf("processes that belong to %s are still running", d.dir)
+		return fmt.Errorf("processes of the test cluster in %s are still running", d.dir)
 	}
 	if d.keep {
 		return nil
@@ -322,7 +324,7 @@ func (d *devCluster) follow(ctx context.Context) error {
 			return ctx.Err()
 		case <-gone:
 			timer.Stop()
-			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeFailed, Message: "all nodes have ended"}))
+			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeFailed, Message: "all nodes of the test cluster have ended"}))
 		case <-timer.C:
 		}
 	}

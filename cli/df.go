@@ -17,10 +17,12 @@ const shownServices = 5
 func newDFCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use:   "df [NODE]",
-		Short: "Show what takes the room on the disks",
-		Long: "Measure the disk of each node's data directory. DATA are the services' own, STORE has snapshots, packages and images, and\n" +
-			"TEMP dumps, builds and test restores. OTHER is the rest of the machine. Snapshots leave RESERVE free for the services.\n" +
-			"This looks at every file, and may take a while.",
+		Short: "Show what uses the disk space on each node",
+		Long: "Show the disk usage of the file system that contains each node's data directory. The command examines every file, so it may\n" +
+			"take a while.\n\n" +
+			"DATA is the volumes and databases of services. STORE is snapshots, images and packages. TEMP is temporary files of database\n" +
+			"dumps, builds and test restores. OTHER is everything else on that file system. RESERVE is the space that snapshots leave\n" +
+			"free for the services.",
 		Example:           "  isonomia df\n  isonomia df n2 --json",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -44,7 +46,7 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 	hasServices := false
 	for _, d := range disks {
 		if d.Error != "" {
-			c.warn(d.Node + " is left out: " + d.Error)
+			c.warn(d.Node + " is left out of the table: " + d.Error)
 			continue
 		}
 		row := []cell{plain(d.Node)}

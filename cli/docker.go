@@ -119,7 +119,7 @@ const (
 )
 
 func formatFlag(cmd *cobra.Command, format *outputFormat) {
-	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with Docker's keys")
+	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with the same keys as Docker")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -129,7 +129,7 @@ func (f outputFormat) check() error {
 	}
 	hint := "write table or json"
 	if strings.Contains(string(f), "{{") {
-		hint = "templates are not supported: use --format json, and jq"
+		hint = "templates are not supported: use --format json, and filter the output with jq"
 	}
 	return usagef(hint, "--format cannot be %q", f)
 }
@@ -141,7 +141,7 @@ func (c *console) stopTimeoutFlag(cmd *cobra.Command) {
 	_ = cmd.Flags().MarkHidden(name)
 	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
 		if cmd.Flags().Changed(name) {
-			c.note("-t has no effect: each service gets its stop_grace_period")
+			c.note("-t has no effect: each service is given its own stop_grace_period to exit")
 		}
 	}
 }

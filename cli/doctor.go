@@ -33,10 +33,13 @@ func newDoctorCommand(c *console) *cobra.Command {
 	f := &doctorFlags{}
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check this machine and its network, and suggest remedies",
-		Long: "Try what an agent needs: kernel, cgroups, disk, clock, and UDP to each peer. Run it as the agent's user, with or\n" +
-			"without an agent. It changes nothing. With a login instead of a node, it checks the login and the way to the managers.\n\n" +
-			"The exit code is 1 if a check fails. Warnings do not change it.",
+		Short: "Check this machine and its network, and suggest fixes",
+		Long: "Check that this machine has what a node needs: kernel features, cgroups, a suitable disk, a correct clock, and UDP\n" +
+			"connectivity to each other node. Run the command as the user that runs the agent. The command works whether or not the agent\n" +
+			"is running, and changes nothing.\n\n" +
+			"On a computer that is logged in to a cluster but is not a node, the command checks the login and the connection to the\n" +
+			"manager nodes.\n\n" +
+			"The exit code is 1 if a check fails. Warnings do not affect the exit code.",
 		Example: "  isonomia doctor\n" +
 			"  isonomia doctor --peer 10.0.0.1         # before this machine joins\n" +
 			"  isonomia doctor --bundle report.json    # for a bug report",
@@ -45,12 +48,12 @@ func newDoctorCommand(c *console) *cobra.Command {
 		RunE:              func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), c) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.data, "data", "", "the agent's data `DIR` (default: that of this machine's node)")
-	flags.StringVar(&f.config, "config", "", "the agent's configuration `FILE` (default: that of the running agent)")
-	flags.StringVar(&f.bind, "bind", "", "`HOST:PORT` that the agent is to listen on (default: its last port, or 7878)")
-	flags.StringVar(&f.name, "name", "", "`NAME` under which the node is to join (default: the host name)")
-	flags.StringArrayVar(&f.peers, "peer", nil, "`HOST[:PORT]` of a running node to check, besides the members (repeatable)")
-	flags.StringVar(&f.bundle, "bundle", "", "also write a report without secrets to a new JSON `FILE`")
+	flags.StringVar(&f.data, "data", "", "the agent's data `DIR` (default: the data directory of this machine's node)")
+	flags.StringVar(&f.config, "config", "", "the agent's configuration `FILE` (default: the file that the running agent uses)")
+	flags.StringVar(&f.bind, "bind", "", "`HOST:PORT` that the agent will listen on (default: its last port, or 7878)")
+	flags.StringVar(&f.name, "name", "", "`NAME` under which the node will join (default: the host name)")
+	flags.StringArrayVar(&f.peers, "peer", nil, "`HOST[:PORT]` of a running node to check, in addition to the cluster's known nodes (repeatable)")
+	flags.StringVar(&f.bundle, "bundle", "", "also write a diagnostic report, without secrets, to a new JSON `FILE`")
 	flags.StringVar(&f.log, "log", "", "`FILE` with the agent's log, for --bundle (default: its standard error, or systemd's journal)")
 	_ = cmd.MarkFlagDirname("data")
 	for _, name := range []string{"config", "bundle", "log"} {
@@ -96,10 +99,10 @@ func (f *doctorFlags) check() error {
 		return usagef("for example --bind 0.0.0.0:7878", "--bind %q is not HOST:PORT", f.bind)
 	}
 	if f.log != "" && f.bundle == "" {
-		return usagef("add --bundle FILE", "--log is read only for a bundle")
+		return usagef("add --bundle FILE", "--log is read only for a bundle, so it needs --bundle")
 	}
 	if _, err := os.Lstat(f.bundle); err == nil {
-		return usagef("choose another name, or remove it", "--bundle %s exists already", f.bundle)
+		return usagef("choose another file name, or remove the existing file", "--bundle %s exists already", f.bundle)
 	}
 	return nil
 }

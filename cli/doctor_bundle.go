@@ -41,9 +41,9 @@ func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Obse
 	if err != nil {
 		return fmt.Errorf("write the bundle %s: %w", f.bundle, err)
 	}
-	c.sayf("Wrote %s. It has names, addresses and paths, but no secrets.", f.bundle)
+	c.sayf("Wrote %s. The report contains names, addresses and paths, but no secrets.", f.bundle)
 	if len(bundle.Missing) > 0 {
-		c.sayf("Not available here: %s.", strings.Join(bundle.Missing, ", "))
+		c.sayf("Not available here, and so missing from the report: %s.", strings.Join(bundle.Missing, ", "))
 	}
 	return nil
 }

@@ -14,11 +14,12 @@ func newDocumentCommand(c *console) *cobra.Command {
 	d := &describer{console: c}
 	cmd := &cobra.Command{
 		Use:   "document [DIR]",
-		Short: "Write a catalogue of a system's services as one HTML file",
-		Long: "Describe the model in DIR, which needs no cluster, or without DIR the system that is deployed. The file has a picture, and each\n" +
-			"service with its description, attributes, dependencies and dependents. It loads nothing from elsewhere. Commands, environments\n" +
-			"and the values of settings are left out.",
-		Example:           "  isonomia document ./mysystem -o mysystem.html\n  isonomia document --system shop -o shop.html",
+		Short: "Write an HTML page that documents a project's services",
+		Long: "Write one HTML file that describes the services of a Compose project or HCL model. With DIR, the command describes the files\n" +
+			"in that directory, and needs no cluster. Without DIR, it describes what is deployed.\n\n" +
+			"The page has a diagram, and lists each service with its description, attributes, dependencies and dependents. The page loads\n" +
+			"nothing from the network. It omits commands, environment variables and the values of settings.",
+		Example:           "  isonomia document ./shop -o shop.html\n  isonomia document --system shop -o shop.html",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {

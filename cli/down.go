@@ -17,16 +17,18 @@ func newDownCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "down [SERVICE...]",
 		Short: "Stop and remove a project's containers, and keep its volumes",
-		Long: "Stop and remove the containers of the Compose project in the current directory, or only the named ones. The volumes stay, and\n" +
-			"isonomia up uses them again. This is isonomia undeploy, but a script needs no --yes.\n\n" +
-			"With --volumes the data is deleted too, and a script does need --yes. A last snapshot of each volume is kept.",
+		Long: "Stop and remove the containers of the Compose project in the current directory, or only those of the named services. The\n" +
+			"volumes are kept, and isonomia up uses them again. The command does the same as isonomia undeploy, except that a script does\n" +
+			"not need --yes.\n\n" +
+			"With --volumes, the data in the volumes is deleted too, and a script must give --yes. A last snapshot of each volume is\n" +
+			"kept.",
 		Example:           "  isonomia down\n  isonomia down worker\n  isonomia down --volumes --yes --system staging",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.req.Services = clusterNames(args)
 			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // else a script in a wrong directory would take the default system down
 			if op.deleteState && op.noWait {
-				return usagef("leave one of them out", "--volumes has to wait until the services have stopped, so it excludes --no-wait")
+				return usagef("use only one of the two flags", "--volumes cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}
 			if err := op.begin(); err != nil {
 				return err
@@ -40,7 +42,7 @@ func newDownCommand(c *console) *cobra.Command {
 	op.flags(cmd)
 	c.dockerFlags(cmd)
 	dryRunFlag(cmd, &op.dryRun)
-	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data of the volumes")
+	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data in the volumes")
 	acceptFlags(cmd, "remove-orphans")
 	c.stopTimeoutFlag(cmd)
 	return cmd

@@ -17,13 +17,14 @@ func newDrillCommand(c *console) *cobra.Command {
 	var accept, fresh bool
 	cmd := &cobra.Command{
 		Use:   "drill SERVICE",
-		Short: "Test that an application comes back from a remote",
-		Long: "Fetch the newest backup of a service and the rest of its application from a remote, restore it, and start all services on\n" +
-			"it, cut off from production. Then run their health checks and the verify commands of their state blocks, and compare the\n" +
-			"amounts of data with earlier drills. The result counts for each service with data, except those that the drill says it\n" +
-			"left out. The running services are not touched.\n\n" +
-			"The exit code is 1 if the drill failed, could not be tried, or found that the data have shrunk. A drill that has\n" +
-			"begun goes on without this command, and isonomia events has its result.",
+		Short: "Test that an application can be restored from its backup",
+		Long: "Run a restore drill, which tests that an application can be restored from its backup. The drill downloads the newest backup\n" +
+			"of a service, and of the rest of its application, from a remote (a backup destination). It restores the data, and starts the\n" +
+			"application's services in a sandbox that is isolated from production. The running services are not affected.\n\n" +
+			"The drill then runs the health checks and your verify commands, and compares the amount of data with earlier drills. The\n" +
+			"result applies to every volume and database of the application, except those that the drill reports as left out.\n\n" +
+			"The exit code is 1 if the drill failed, could not be run, or found that the data has shrunk. A drill that has started\n" +
+			"continues if you interrupt this command, and isonomia events shows its result.",
 		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink\n  isonomia drill db --exempt jobs",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -45,13 +46,13 @@ func newDrillCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().BoolVar(&fresh, "fresh", false, "first back up the service's system; its snapshots may pause or restart programs")
-	cmd.Flags().BoolVar(&req.Random, "random", false, "take any backup of the service, and not the newest")
-	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
-	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")
-	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "run no drill, but accept the loss of data that the last one found")
-	cmd.Flags().StringVar(&req.Exempt, "exempt", "", "run no drill, but let this `TABLE` shrink from now on, as a queue does")
-	cmd.Flags().StringVar(&req.Watch, "watch", "", "run no drill, but end the exemption of this `TABLE`")
+	cmd.Flags().BoolVar(&fresh, "fresh", false, "make a new backup of the project first; its snapshots may pause or restart services")
+	cmd.Flags().BoolVar(&req.Random, "random", false, "test a randomly chosen backup of the service instead of the newest backup")
+	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the backup remote (default: a remote whose last drill did not pass, or else the least recently tested)")
+	cmd.Flags().StringVar(&req.Node, "node", "", "run the drill on this `NODE` (default: a node other than the service's own, if possible)")
+	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "instead of running a drill, accept the decrease in data that the last drill found")
+	cmd.Flags().StringVar(&req.Exempt, "exempt", "", "instead of running a drill, allow this `TABLE` to shrink from now on, for example because it is a queue")
+	cmd.Flags().StringVar(&req.Watch, "watch", "", "instead of running a drill, undo --exempt for this `TABLE`")
 	cmd.MarkFlagsMutuallyExclusive("fresh", "random")
 	for _, flag := range []string{"fresh", "random", "remote", "node"} {
 		cmd.MarkFlagsMutuallyExclusive("accept-shrink", "exempt", "watch", flag)
@@ -80,7 +81,7 @@ func (c *console) followDrill(ctx context.Context, client *api.Client, req api.D
 	for ev, err := range client.Drill(ctx, req) {
 		switch {
 		case step != "" && api.CodeOf(err) == api.CodeUnreachable:
-			return result, &api.Error{Code: api.CodeUnreachable, Message: "the connection to the drill broke", Hint: "The cluster finishes or repeats it: see isonomia events."}
+			return result, &api.Error{Code: api.CodeUnreachable, Message: "the connection to the node was lost during the restore drill", Hint: "The cluster finishes or repeats the drill. For the result, see isonomia events."}
 		case err != nil:
 			return result, err
 		case ev.Result != nil:
@@ -113,7 +114,7 @@ func (c *console) showDrill(d api.Drill) error {
 			c.sayf("  left out %s: %s", oneLine(o.Service), oneLine(o.Reason))
 		}
 		if d.Verdict == api.DrillShrunk {
-			c.sayf("If that is wanted: isonomia drill %s --accept-shrink; for a queue, --exempt TABLE", oneLine(d.Service))
+			c.sayf("If the data was deleted on purpose: isonomia drill %s --accept-shrink; for a table that is a queue, use --exempt TABLE", oneLine(d.Service))
 		}
 	} else if err := c.printJSON(d); err != nil {
 		return err
@@ -134,7 +135,7 @@ func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.
 	case req.Exempt+req.Watch != "":
 		c.sayf("The tables of %s that may shrink: %s.", oneLine(req.Service), cmp.Or(oneLine(accepted.Exempt), "none"))
 	case accepted.Shrink == "":
-		c.sayf("No drill has found that the data of %s have shrunk.", oneLine(req.Service))
+		c.sayf("No drill has found that the data of %s has shrunk.", oneLine(req.Service))
 	default:
 		c.sayf("Accepted for %s: %s.", oneLine(req.Service), oneLine(accepted.Shrink))
 	}

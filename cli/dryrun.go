@@ -20,7 +20,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	for _, req := range requests {
 		plan, err := planOf(ctx, req)
 		if hasNoPlans(err) {
-			return withHint(err, "nothing was done; --dry-run needs an agent of this release")
+			return withHint(err, "nothing was done; --dry-run needs an agent of this release, so upgrade the node")
 		}
 		if err != nil {
 			return err

@@ -21,14 +21,16 @@ func newExecCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "exec SERVICE[@NODE] [COMMAND [ARGUMENT...]]",
-		Short: "Run a command with a service's user and environment",
-		Long: "Run a command on a node that runs the service, wherever that is: as its user, in its working directory, with its\n" +
-			"environment. Input, output and the exit code are passed on, and so is your terminal.\n\n" +
-			"Without a command you get a shell. A service of a database type opens its client instead: psql, mariadb, sqlite3 or\n" +
-			"redis-cli, and its other tools need no login. For a database in an image, name the database's user, as with Docker.\n" +
-			"No command runs as the machine's root, unless the node allows that.\n\n" +
-			"Write the flags of isonomia before the command. With -- before the command, it gets every word that follows.\n" +
-			"If the service stops, the command is stopped, too.",
+		Short: "Run a command in a running service, as docker compose exec does",
+		Long: "Run a command in a running service, on whichever node the service runs. The command runs as the service's user, in its\n" +
+			"working directory and with its environment. Your input and terminal are passed to the command, and its output and exit code\n" +
+			"are passed back. If the service stops, the command is stopped too.\n\n" +
+			"Without a command, you get a shell. For a database in a container image, specify the database user, as you would with\n" +
+			"Docker. A service with one of Isonomia's built-in database types opens its client instead of a shell (psql, mariadb, sqlite3\n" +
+			"or redis-cli), and that database's other tools need no password.\n\n" +
+			"No command runs as the root user of the host, unless the node allows that.\n\n" +
+			"Put the flags of isonomia before the command. If you write -- before the command, everything after -- is passed to the\n" +
+			"command.",
 		Example: "  isonomia exec web\n" +
 			"  isonomia exec db pg_dumpall -U postgres > db.sql\n" +
 			"  isonomia exec db sh -c 'mariadb-dump -A -p\"$MARIADB_ROOT_PASSWORD\"' > db.sql\n" +
@@ -52,13 +54,13 @@ func newExecCommand(c *console) *cobra.Command {
 func commandFlags(cmd *cobra.Command, req *api.ExecRequest) {
 	instanceFlags(cmd, &req.User)
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.StringArrayVarP(&req.Env, "env", "e", nil, "set `NAME=VALUE`; NAME alone passes yours on, as suits a secret")
+	flags.StringArrayVarP(&req.Env, "env", "e", nil, "set the environment variable `NAME=VALUE`; with NAME alone, your own value is passed, which is safer for a secret")
 	flags.StringVarP(&req.Workdir, "workdir", "w", "", "run the command in this `DIRECTORY`")
-	flags.BoolP("interactive", "i", true, "pass your input on")
-	flags.BoolP("tty", "t", true, "pass your terminal on, if you have one")
-	flags.BoolP("no-tty", "T", false, "do not pass it on")
+	flags.BoolP("interactive", "i", true, "pass your standard input to the command")
+	flags.BoolP("tty", "t", true, "allocate a terminal for the command, if you run in a terminal")
+	flags.BoolP("no-tty", "T", false, "do not allocate a terminal")
 	if cmd.Name() == runKind {
-		flags.Bool("rm", false, "has no effect: a fresh instance always ends with its command")
+		flags.Bool("rm", false, "has no effect: a one-off instance is always removed when its command exits")
 		flags.Bool("no-deps", false, "has no effect: run starts no other service")
 	}
 	flags.VisitAll(func(f *pflag.Flag) { f.Annotations = map[string][]string{onlyBeforeCommand: {}} })
@@ -83,8 +85,8 @@ func (c *console) withValues(variables []string) (all []string) {
 
 // instanceFlags adds the flags of the commands that work inside an instance.
 func instanceFlags(cmd *cobra.Command, user *string) {
-	cmd.Flags().Int("index", 0, "with per_node: the instance with this `NUMBER`")
-	cmd.Flags().StringVarP(user, "user", "u", "", "act as this `USER[:GROUP]`; outside a container, the node must allow root")
+	cmd.Flags().Int("index", 0, "for a service with per_node: use the instance with this `NUMBER`")
+	cmd.Flags().StringVarP(user, "user", "u", "", "run as this `USER[:GROUP]`; outside a container, the node must allow root")
 }
 
 // indexOf returns the value of --index; nil if it is not given.

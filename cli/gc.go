@@ -28,18 +28,20 @@ func newGCCommand(c *console) *cobra.Command {
 	g := &collection{console: c}
 	cmd := &cobra.Command{
 		Use:   "gc",
-		Short: "Delete unused data and packages, and old snapshots",
-		Long: "Delete, on every node that is up, the data that no service uses any more: old copies on nodes that a service has moved\n" +
-			"away from, and the data of services that are not deployed any more, of which a last snapshot is kept. You see first what\n" +
-			"would be deleted, and no more is.\n\n" +
-			"With --keep N, all but the newest N snapshots of each service are deleted, too. The newest snapshot of a deployed\n" +
-			"service is never deleted, nor the newest verified one, nor one that a rollback needs. Those that restores, upgrades\n" +
-			"and moves made are counted apart. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
-			"If an old copy has data that are in no snapshot, they are first saved as a stray snapshot. --strays deletes stray\n" +
-			"snapshots. While the node with a service's newest data is down, its old copies and replicas are kept.\n\n" +
-			"Without --service, unused packages and build outputs of all systems are deleted, too, and their space is free at once.\n" +
-			"What a rollback or a deployment under way needs is kept. The space of deleted snapshots becomes free within some hours.",
-		Example:           "  isonomia gc\n  isonomia gc --service staff --keep 0 --yes",
+		Short: "Delete unused data, images and packages, and old snapshots",
+		Long: "Delete data that no service uses any more, on every node that is up. This means old copies on nodes that a service has moved\n" +
+			"away from, and the data of services that are no longer deployed. A last snapshot of each undeployed service is kept. The\n" +
+			"command first shows what it would delete, and deletes nothing beyond that list.\n\n" +
+			"With --keep N, the command also deletes all but the newest N snapshots of each service. It never deletes the newest snapshot\n" +
+			"of a deployed service, the newest verified snapshot, or a snapshot that a rollback needs. Snapshots that were taken for\n" +
+			"restores, updates and moves are counted separately. --keep 0 deletes all snapshots of services that are no longer deployed.\n\n" +
+			"If an old copy contains data that is in no snapshot, that data is first saved as a stray snapshot. A stray snapshot is kept\n" +
+			"for manual recovery, and is never treated as the newest snapshot. --strays deletes stray snapshots. While the node with a\n" +
+			"service's newest data is down, the service's old copies and replicas are kept.\n\n" +
+			"Without --service, the command also deletes the unused images, packages and build outputs of all projects, and their disk\n" +
+			"space is freed immediately. Anything that a rollback or a running deployment needs is kept. The disk space of deleted\n" +
+			"snapshots is freed within a few hours.",
+		Example:           "  isonomia gc\n  isonomia gc --service volume-uploads --keep 0 --yes",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -50,10 +52,10 @@ func newGCCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &g.req.System)
-	cmd.Flags().StringSliceVar(&g.req.Services, "service", nil, "look at this `SERVICE` only (repeatable)")
+	cmd.Flags().StringSliceVar(&g.req.Services, "service", nil, "delete only data and snapshots of this `SERVICE` (repeatable)")
 	cmd.Flags().IntVar(&g.keep, "keep", 0, "delete all but the newest `N` snapshots of each service (default: delete none)")
-	cmd.Flags().BoolVar(&g.req.Strays, "strays", false, "delete stray snapshots and damaged databases, too")
-	cmd.Flags().BoolVarP(&g.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&g.req.Strays, "strays", false, "also delete stray snapshots, and damaged databases that were set aside")
+	cmd.Flags().BoolVarP(&g.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -78,7 +80,7 @@ func (g *collection) run(ctx context.Context) error {
 	hasUnused := func(n api.CollectedPackages) bool { return len(n.Unused) > 0 }
 	if len(found.States)+len(found.Snapshots) == 0 && !slices.ContainsFunc(found.Packages, hasUnused) {
 		if len(found.Unreached) > 0 {
-			return g.done(found, "On the nodes that could be asked, there is nothing to delete.")
+			return g.done(found, "On the nodes that could be reached, there is nothing to delete.")
 		}
 		return g.done(found, "There is nothing to delete.")
 	}
@@ -128,7 +130,7 @@ func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
 			fmt.Fprintln(w, oneLine(line))
 		}
 		if n.Uploading {
-			fmt.Fprintln(w, oneLine("recent packages on "+n.Node+" are kept: a deployment may be about to use them"))
+			fmt.Fprintln(w, oneLine("recent packages on "+n.Node+" are kept, because a deployment may be about to use them"))
 		}
 	}
 	if freed > 0 {
@@ -154,7 +156,7 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		fmt.Fprintln(w, oneLine(line))
 	}
 	for _, k := range gc.Kept {
-		line := fmt.Sprintf("data of %s on %s are kept: %s", labels.Of(k.Service), k.Node, k.Why)
+		line := fmt.Sprintf("data of %s on %s is kept: %s", labels.Of(k.Service), k.Node, k.Why)
 		if k.Node == "" {
 			line = fmt.Sprintf("a snapshot of %s is kept: %s", labels.Of(k.Service), k.Why)
 		}

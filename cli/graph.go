@@ -43,11 +43,13 @@ func newGraphCommand(c *console) *cobra.Command {
 	p := &picture{describer: describer{console: c}}
 	cmd := &cobra.Command{
 		Use:   "graph [DIR]",
-		Short: "Draw the services of a system and their dependencies",
-		Long: "Draw the model in DIR, which needs no cluster, or without DIR the system that is deployed. An arrow points from a service to\n" +
-			"one that it needs. The formats svg and png need Graphviz. --json prints the whole description from which the picture is made.",
-		Example: "  isonomia graph ./mysystem -o mysystem.svg\n  isonomia graph --by machine | dot -Tpdf > machines.pdf\n" +
-			"  isonomia graph ./mysystem --format mermaid --group Data",
+		Short: "Draw a diagram of services and their dependencies",
+		Long: "Draw the services of a Compose project or HCL model. With DIR, the command draws the files in that directory, and needs no\n" +
+			"cluster. Without DIR, it draws what is deployed. An arrow points from a service to a service that it depends on.\n\n" +
+			"The formats svg and png need Graphviz. --json prints the full description from which the diagram is made.",
+		Example: "  isonomia graph ./shop -o shop.svg\n" +
+			"  isonomia graph --by machine | dot -Tpdf > machines.pdf\n" +
+			"  isonomia graph ./shop --format mermaid --group Data",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -58,9 +60,9 @@ func newGraphCommand(c *console) *cobra.Command {
 		},
 	}
 	p.flags(cmd)
-	cmd.Flags().StringVar(&p.format, "format", "", "`FORMAT`: dot, mermaid, svg or png (default: by the name of the output file, else dot)")
-	cmd.Flags().StringVar(&p.by, "by", byDependency, "`VIEW`: dependency, machine or group")
-	cmd.Flags().StringVar(&p.group, "group", "", "draw only this `GROUP` and what it is connected to")
+	cmd.Flags().StringVar(&p.format, "format", "", "`FORMAT`: dot, mermaid, svg or png (default: from the extension of the output file, or else dot)")
+	cmd.Flags().StringVar(&p.by, "by", byDependency, "`VIEW` to draw: dependency, machine or group")
+	cmd.Flags().StringVar(&p.group, "group", "", "draw only the services of this `GROUP`, and the services that are connected to them")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(pictureFormats, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(pictureViews, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("group", cobra.NoFileCompletions)
@@ -74,13 +76,13 @@ func (p *picture) check() error {
 	formats := "--format is one of " + strings.Join(pictureFormats, ", ")
 	switch {
 	case p.format == "":
-		return usagef(formats, "the name %q does not tell the format", p.output)
+		return usagef(formats, "the file name %q does not tell the format of the diagram", p.output)
 	case !slices.Contains(pictureFormats, p.format):
 		return usagef(formats, "there is no format %q", p.format)
 	case !slices.Contains(pictureViews, p.by):
 		return usagef("--by is one of "+strings.Join(pictureViews, ", "), "there is no view %q", p.by)
 	case p.group != "" && p.by != byDependency:
-		return usagef("leave one of them out", "--group does not go with --by %s", p.by)
+		return usagef("use only one of the two flags", "--group cannot be combined with --by %s", p.by)
 	case p.format == formatPNG:
 		return p.needsFile("graph.png")
 	}
@@ -98,7 +100,7 @@ func (p *picture) draw(ctx context.Context, g api.Graph) (string, error) {
 	case formatMermaid:
 		text := d.Mermaid()
 		if len(d.Arrows) > diagram.MermaidMaxArrows || len(text) > diagram.MermaidMaxText {
-			p.warn("this is more than Mermaid draws by default; --by group or --group makes it smaller")
+			p.warn("this diagram is larger than Mermaid draws by default; use --by group or --group to make it smaller")
 		}
 		return text, nil
 	}
@@ -131,7 +133,7 @@ func (p *picture) view(g api.Graph) (diagram.Diagram, error) {
 
 // runDot has the installed Graphviz draw a diagram.
 func runDot(ctx context.Context, source, format string) (string, error) {
-	const without = "--format mermaid and the command document need no Graphviz"
+	const without = "--format mermaid and the document command work without Graphviz"
 	var said bytes.Buffer
 	cmd := exec.CommandContext(ctx, "dot", "-T"+format)
 	cmd.Stdin, cmd.Stderr = strings.NewReader(source), &said

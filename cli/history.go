@@ -19,17 +19,19 @@ func newHistoryCommand(c *console) *cobra.Command {
 	var query api.HistoryQuery
 	cmd := &cobra.Command{
 		Use:   "history [GENERATION]",
-		Short: "List the deployments of a system, and how each ended",
-		Long: "List the generations of a system: who made each, why, how many instances it changed, and how it ended. With GENERATION,\n" +
-			"show each of its changes, the lines that changed in its Compose files and variables, and the last output of the service\n" +
-			"for which it was rolled back.",
+		Short: "List a project's deployments, and the result of each",
+		Long: "List the generations of a system. A system is one deployed Compose project or HCL model, and each deployment creates a new\n" +
+			"numbered generation. The list shows who made each generation and why, how many instances it changed, and whether it\n" +
+			"succeeded.\n\n" +
+			"With GENERATION, the command shows each change of that generation, and the lines that changed in its Compose files and\n" +
+			"variables. If the generation was rolled back, the command also shows the last output of the service that failed.",
 		Example:           "  isonomia history\n  isonomia history 12\n  isonomia history --json | jq '.[0].outcome'",
 		Args:              oneOrNone,
 		ValidArgsFunction: oneArgument(completeGenerations(c)),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) == 1 {
 				if query.Generation, err = strconv.ParseUint(args[0], 10, 63); err != nil || query.Generation == 0 {
-					return usagef("isonomia history lists their numbers", "%q is not a generation", args[0])
+					return usagef("isonomia history lists the numbers of the generations", "%q is not a generation number", args[0])
 				}
 			}
 			return c.showHistory(cmd.Context(), query)
@@ -70,7 +72,7 @@ func (c *console) readHistory(ctx context.Context, query api.HistoryQuery) ([]ap
 		query.Consistent = false
 		entries, err = client.HistoryWithChanges(ctx, query)
 		if _, told := client.Stale(); err == nil && !told {
-			fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it\n", painter{c.colorErr}.yellow("warning:"))
+			fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it, which may be out of date\n", painter{c.colorErr}.yellow("warning:"))
 		}
 	}
 	newestFirst(entries)
@@ -97,7 +99,7 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	if f.Output != "" {
 		text += fmt.Sprintf("\nLast output of %s on %s:\n%s", oneLine(f.Service), oneLine(f.Node), indent(cleanText(f.Output), "  | "))
 	}
-	return text + fmt.Sprintf("\nIts log: isonomia logs %s --system %s --on %s --until %s\n", oneLine(f.Service), system, oneLine(f.Node), f.At.UTC().Format(time.RFC3339Nano))
+	return text + fmt.Sprintf("\nTo see the service's log: isonomia logs %s --system %s --on %s --until %s\n", oneLine(f.Service), system, oneLine(f.Node), f.At.UTC().Format(time.RFC3339Nano))
 }
 
 func newestFirst(entries []api.HistoryEntry) {

@@ -21,7 +21,7 @@ func (c *console) projectDiff(ctx context.Context, system string, e api.HistoryE
 	}
 	after, err := client.Project(ctx, api.ProjectRequest{System: system, Generation: e.Generation})
 	if api.CodeOf(err) == api.CodeDenied {
-		return "\nOnly a deployer of the system may see what changed in its Compose files, if it has any.\n"
+		return "\nOnly a user with the role deployer for this system may see what changed in its Compose files, if it has any.\n"
 	}
 	if err != nil || after.Project == nil {
 		return ""

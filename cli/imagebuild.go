@@ -52,7 +52,7 @@ func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove f
 		return func() {}, nil
 	}
 	if i := slices.IndexFunc(all, func(b imageBuild) bool { return b.build.Context != "" }); i >= 0 && op.options.noBuild {
-		return func() {}, all[i].failed(errors.New("it has no deployed image, and --no-build forbids to build one"), "leave out --no-build")
+		return func() {}, all[i].failed(errors.New("the service has no deployed image, and --no-build forbids building one"), "leave out --no-build")
 	}
 	dir, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-images-")
 	if err != nil {
@@ -68,7 +68,7 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 	}
 	builder, err := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
 	if err != nil {
-		return cmp.Or(ctx.Err(), all[0].failed(err, "install one (apt install buildah), or name it in "+compose.BuilderVariable))
+		return cmp.Or(ctx.Err(), all[0].failed(err, "install an image builder (apt install buildah), or specify one in "+compose.BuilderVariable))
 	}
 	saved := map[[2]string]string{} // archives by platform and location: services may share an image
 	for _, b := range all {
@@ -84,7 +84,7 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 			saved[key] = filepath.Join(dir, filepath.Base(platform)+"-"+b.svc.Name+".image.tar")
 			op.sayf("Making the image of %s with %s.", b.svc.Name, filepath.Base(string(builder)))
 			if err := builder.Make(ctx, b.build, compose.BuildOptions{Platform: platform, Archive: saved[key], NoCache: op.rebuild, Output: op.err}); err != nil {
-				return cmp.Or(ctx.Err(), b.failed(err, "its output is above"))
+				return cmp.Or(ctx.Err(), b.failed(err, "see the output of the image builder above"))
 			}
 		}
 		b.pkg.Location = saved[key]

@@ -26,9 +26,10 @@ func newImagesCommand(c *console) *cobra.Command {
 	var o imagesOptions
 	cmd := &cobra.Command{
 		Use:   "images [SERVICE...]",
-		Short: "List each service's image, and whether there is a newer one",
-		Long: "List the tag, digest and age of the image that each service runs. The command also asks the registries, from this machine,\n" +
-			"whether a tag now names another image, and whether there are tags with a higher version. It downloads no image, and changes nothing.",
+		Short: "List each service's image, and check for newer images",
+		Long: "List the tag, digest and age of the image that each service runs. The command also queries the registries from this machine,\n" +
+			"to see whether a tag now points to a different image, and whether tags with a higher version exist. It downloads no image,\n" +
+			"and changes nothing.",
 		Example:           "  isonomia images\n  isonomia images --no-check --system shop\n  isonomia images --json | jq '.[] | select(.update.moved) | .service'",
 		ValidArgsFunction: completeServices(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -37,7 +38,7 @@ func newImagesCommand(c *console) *cobra.Command {
 			}
 			rows, err := client.Images(cmd.Context(), o.system)
 			if api.CodeOf(err) == api.CodeNotFound {
-				return withHint(err, "the node has an earlier release: upgrade it")
+				return withHint(err, "the node runs an earlier release that does not support this command: upgrade the node")
 			}
 			if err != nil {
 				return err
@@ -56,7 +57,7 @@ func newImagesCommand(c *console) *cobra.Command {
 	formatFlag(cmd, &o.format)
 	insecureFlag(cmd, &o.insecure)
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the digests")
-	cmd.Flags().BoolVar(&o.noCheck, "no-check", false, "do not ask the registries")
+	cmd.Flags().BoolVar(&o.noCheck, "no-check", false, "do not check the registries for newer images")
 	return cmd
 }
 
@@ -136,10 +137,10 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		text += "\n"
 	}
 	if moved {
-		text += c.hinted("To deploy what a tag names now: isonomia up --pull always SERVICE\n")
+		text += c.hinted("To deploy the image that a tag now points to: isonomia up --pull always SERVICE\n")
 	}
 	if newer {
-		text += "To change to a newer tag or digest, write it into the Compose file, and deploy that.\n"
+		text += "To switch to a newer tag or digest, write it into the Compose file and deploy again.\n"
 	}
 	return text + c.hinted(renderWarnings(failures, p, width))
 }

@@ -27,8 +27,11 @@ const importReport = "IMPORT.txt"
 
 func newImportCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "import",
-		Short:   "Bring a system and its data from Disnix",
+		Use:   "import",
+		Short: "Import a deployment and its data from Disnix",
+		Long: "Migrate from Disnix, the Nix-based deployment tool. The subcommand disnix converts a Disnix manifest into an HCL model, and\n" +
+			"the subcommand dysnomia imports the snapshots of its data.\n\n" +
+			"To import the volumes of a Docker Compose project, use isonomia up --from-docker instead.",
 		Example: "  isonomia import disnix manifest.xml -o shop\n  isonomia import dysnomia /var/state/dysnomia",
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -41,9 +44,11 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 	var dir, idsFile string
 	cmd := &cobra.Command{
 		Use:   "disnix MANIFEST",
-		Short: "Write a model for a manifest of Disnix",
-		Long: "Write a model for what disnix-manifest has built, into a new directory. List what was changed, what was left out and what\n" +
-			"remains to do. Run it where the Nix store has the packages, because the commands are read from them. No cluster is asked.",
+		Short: "Convert a Disnix manifest into an HCL model",
+		Long: "Convert the manifest that disnix-manifest has built into an HCL model (Isonomia's own format for describing services), and\n" +
+			"write the model to a new directory. The command lists what it changed, what it left out and what you still have to do.\n\n" +
+			"Run the command on a machine whose Nix store contains the packages, because the commands of the services are read from those\n" +
+			"packages. No cluster is needed.",
 		Example: "  isonomia import disnix manifest.xml -o shop\n  isonomia import disnix ./result --ids ids.nix --json",
 		Args:    between(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -56,12 +61,12 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 			}
 			if _, diags := config.ParseKnown(state.Source{Files: m.Files}); diags.HasErrors() {
 				return &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("the model is written to %s, but needs a correction: %v", dir, diags),
-					Hint: fmt.Sprintf("Read %s there. isonomia config check shows the places.", importReport)}
+					Hint: fmt.Sprintf("Read %s in that directory. isonomia config check shows where the mistakes are.", importReport)}
 			}
 			if c.json {
 				return c.printJSON(map[string]any{"directory": dir, "notes": m.Notes})
 			}
-			_, err = fmt.Fprintf(c.out, "%s\nWrote the model to %s, with this list as %s.\n", m.Report(), dir, importReport)
+			_, err = fmt.Fprintf(c.out, "%s\nWrote the model to %s, and saved this list there as %s.\n", m.Report(), dir, importReport)
 			return err
 		},
 	}
@@ -114,11 +119,12 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
 		Use:   "dysnomia DIR [SERVICE...]",
-		Short: "Keep snapshots of Dysnomia as snapshots of services",
-		Long: "Read a state directory of Dysnomia, and keep the newest snapshot of each component as a snapshot of the deployed service\n" +
-			"with its name. The services do not change. isonomia restore gives them the data.\n\n" +
-			"SERVICE=CONTAINER/COMPONENT chooses another component. Either form may end with @GENERATION, for an older snapshot.",
-		Example: "  isonomia import dysnomia /var/state/dysnomia\n  isonomia import dysnomia ./dysnomia staff=mysql-production/staffDB@3",
+		Short: "Import Dysnomia snapshots as snapshots of deployed services",
+		Long: "Read a state directory of Dysnomia, and import the newest snapshot of each component as a snapshot of the deployed service\n" +
+			"with the same name. The import does not change the running services. To load the imported data, run isonomia restore.\n\n" +
+			"To import a component with a different name, write SERVICE=CONTAINER/COMPONENT. To import an older snapshot, add @GENERATION\n" +
+			"to either form.",
+		Example: "  isonomia import dysnomia /var/state/dysnomia\n  isonomia import dysnomia ./dysnomia db=mysql-production/shopDB@3",
 		Args:    between(1, -1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			all, err := disnix.Snapshots(args[0])
@@ -144,7 +150,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 				if out.Imported = append(out.Imported, importedSnapshot{from, taken}); !c.json {
 					c.sayf("%s, generation %d, is now %s@%d.", oneLine(from.Component), from.Generation, service, taken.Generation)
 					if taken.Container == types.Subversion {
-						c.sayf("  It has no history: Dysnomia saves only the newest revision.")
+						c.sayf("  The imported repository has no history, because Dysnomia saves only the newest revision.")
 					}
 				}
 			}
@@ -154,7 +160,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 			for _, component := range out.LeftOut {
 				c.sayf("%[1]s is left out. To import it, give SERVICE=%[1]s.", oneLine(component))
 			}
-			c.sayf("To give a service these data: isonomia restore --system %s SERVICE", status.System)
+			c.sayf("To load the imported data into a service: isonomia restore --system %s SERVICE", status.System)
 			return nil
 		}),
 	}
@@ -172,7 +178,7 @@ func chooseSnapshots(all map[string][]disnix.Snapshot, status api.Status, args [
 	}
 	chosen, err := disnix.Match(all, state.SortedKeys(typeOf), args)
 	if err != nil {
-		return nil, nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "Deploy the model first. SERVICE=CONTAINER/COMPONENT chooses a component."}
+		return nil, nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "Deploy the model first. To choose the Dysnomia component for a service, write SERVICE=CONTAINER/COMPONENT."}
 	}
 	archives := map[string]disnix.Archive{}
 	for _, service := range state.SortedKeys(chosen) {

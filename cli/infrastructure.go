@@ -11,10 +11,11 @@ func newInfrastructureCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
 		Use:   "infrastructure",
-		Short: "Show the attributes of all nodes, as blocks for a model",
-		Long: "Show the attributes and containers of every node, written as node blocks for a model. A comment says where each value\n" +
-			"comes from: the node itself, an inventory, or the model of the system. With --json the output is an inventory for\n" +
-			"isonomia deploy --inventory.",
+		Short: "Show the attributes of all nodes, in HCL",
+		Long: "Show the attributes of every node, and the servers on it that can host services (containers, in the terms of an HCL model).\n" +
+			"The output consists of node blocks that you can copy into an HCL model. A comment shows where each value comes from: the\n" +
+			"node itself, an inventory file, or the deployed model.\n\n" +
+			"With --json, the output is an inventory file for isonomia deploy --inventory.",
 		Example:           "  isonomia infrastructure > infrastructure.hcl\n  isonomia infrastructure --json | jq '.[].attributes.zone'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -16,13 +16,15 @@ import (
 
 func newIngressCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:               "ingress",
-		Short:             "List the published hosts, and where their requests go",
+		Use:   "ingress",
+		Short: "List the published hosts, and the services behind them",
+		Long: "List the host names that are published through the ingress, which is the built-in reverse proxy. For each host, the command\n" +
+			"shows its certificate, the nodes that serve it, and the service that receives its requests.",
 		Example:           "  isonomia ingress\n  isonomia ingress --json | jq -r '.[].urls[]'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	system := cmd.Flags().String("system", "", "only the system with this `NAME`")
+	system := cmd.Flags().String("system", "", "show only the system (deployed project) with this `NAME`")
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)
 	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 		all, err := client.Ingresses(cmd.Context(), *system)
@@ -32,7 +34,8 @@ func newIngressCommand(c *console) *cobra.Command {
 		case c.json:
 			return printList(c, all)
 		case len(all) == 0:
-			fmt.Fprint(c.out, c.nothing("Nothing is published. In a model: ingress \"shop.example.org\" { service = \"web\" }\n"))
+			fmt.Fprint(c.out, c.nothing("Nothing is published. To publish a host, add x-isonomia: {ingress: shop.example.org} to a Compose service, or "+
+				"ingress \"shop.example.org\" { service = \"web\" } to an HCL model.\n"))
 			return nil
 		}
 		var parts []string
@@ -51,8 +54,8 @@ func newMaintenanceCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maintenance on|off [HOST...]",
 		Short: "Switch the maintenance page on or off",
-		Long: "Switch the maintenance page of all ingresses of a system, or of those with these hosts. The services keep running.\n" +
-			"The switch lasts through deployments.",
+		Long: "Show or stop showing a maintenance page on all published hosts of a project, or only on the given hosts. The services keep\n" +
+			"running. The setting stays in effect across deployments.",
 		Example:           "  isonomia ingress maintenance on --system shop\n  isonomia ingress maintenance off shop.example.org --system shop",
 		ValidArgsFunction: oneArgument(cobra.FixedCompletions([]string{"on", "off"}, cobra.ShellCompDirectiveNoFileComp)),
 		Args: func(_ *cobra.Command, args []string) error {
@@ -109,7 +112,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 		warnings = append(warnings, host+" stays on plain HTTP until it has a certificate")
 	}
 	if in.Maintenance {
-		warnings = append(warnings, hint.ForSystem(in.System, "visitors see the maintenance page; to end that: isonomia ingress maintenance off"))
+		warnings = append(warnings, hint.ForSystem(in.System, "visitors see the maintenance page; to switch it off: isonomia ingress maintenance off"))
 	}
 	paths.head(p, "PATH", "GOES TO", "ON", "RULES")
 	for _, path := range in.Paths {

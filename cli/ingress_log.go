@@ -24,9 +24,9 @@ func newAccessLogCommand(c *console) *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Show the requests that the ingress has answered, from all nodes",
-		Long: "Show the requests to a system's hosts: time, node, client, status, request, the bytes in the bodies of request and\n" +
-			"response, duration, and the service that answered.",
+		Short: "Show the access log of the ingress, merged from all nodes",
+		Long: "Show the HTTP requests to a project's published hosts. Each line has the time, the node, the client, the status, the\n" +
+			"request, the body sizes of the request and the response in bytes, the duration, and the service that answered.",
 		Example: "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n" +
 			"  isonomia ingress log --slower-than 2s --since 12h\n  isonomia ingress log --json | jq .response_bytes",
 		Args:              noArguments,
@@ -43,13 +43,13 @@ func newAccessLogCommand(c *console) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	systemFlag(cmd, &query.System)
-	flags.BoolVar(&query.All, "all", false, "the requests to all systems, and to unknown hosts")
+	flags.BoolVar(&query.All, "all", false, "show the requests to all systems (deployed projects), and to unknown hosts")
 	flags.BoolVarP(&follow, "follow", "f", false, "keep showing new requests until Ctrl-C")
 	flags.IntVarP(&query.Tail, "tail", "n", 100, "start with the newest `N` requests, at most 10000")
-	flags.StringVar(&since, "since", "", "only requests since this `TIME`: RFC 3339, or how long ago, for example 15m")
+	flags.StringVar(&since, "since", "", "only requests since this `TIME`: an RFC 3339 time, or a duration such as 15m")
 	flags.StringVar(&query.Host, "host", "", "only requests for this `HOST`")
 	flags.StringVar(&query.Service, "service", "", "only requests for this `SERVICE`")
-	flags.IntVar(&query.MinStatus, "status", 0, "only responses with this `STATUS` or a higher one")
+	flags.IntVar(&query.MinStatus, "status", 0, "only responses with this HTTP `STATUS` or higher")
 	flags.DurationVar(&query.SlowerThan, "slower-than", 0, "only requests whose service took longer than this `DURATION` to begin its response")
 	flags.StringVar(&query.Node, "on", "", "only requests that arrived at this `NODE`")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
@@ -66,15 +66,15 @@ func (c *console) showAccessLog(ctx context.Context, query api.AccessLogQuery, f
 			return err
 		}
 		if query.SlowerThan > 0 && len(log.Entries) > 0 && log.Entries[0].WaitSeconds == 0 {
-			return usagef("upgrade it, or ask another node", "the node's release is too old for --slower-than")
+			return usagef("upgrade the node, or run the command against another node", "the node's release is too old for --slower-than")
 		}
 		for _, node := range slices.Sorted(maps.Keys(log.Missing)) {
 			if told[node] == "" {
-				warn("the requests of " + node + " are missing: " + log.Missing[node])
+				warn("the requests of " + node + " are missing from the access log: " + log.Missing[node])
 			}
 		}
 		if log.Truncated && len(log.Entries) != query.Tail {
-			warn("there are too many requests, and some are left out; select fewer")
+			warn("there are too many requests, and some are left out; use filters such as --since or --host to select fewer")
 		}
 		for _, e := range log.Entries {
 			if err := c.showAccessEntry(e); err != nil {

@@ -35,12 +35,12 @@ type initFlags struct {
 
 func (f *initFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.Host, "host", "", "publish the service with HTTPS under this `HOST`")
-	flags.StringVar(&f.database, "database", "", "add a database of this `KIND`, and the project's migration: postgresql")
-	flags.IntVar(&f.Replicas, "replicas", 1, "`NUMBER` of the database's replicas, each on another node")
-	flags.StringVar(&f.Health, "health", "", "`PATH` that a healthy program answers (default: a route in its source)")
-	flags.BoolVar(&f.Dockerfile, "dockerfile", false, "run the image of the Dockerfile, whatever else the project has")
-	flags.BoolVar(&f.noCompose, "no-compose", false, "write a model that takes the place of the Compose file")
+	flags.StringVar(&f.Host, "host", "", "publish the service over HTTPS under this `HOST` name")
+	flags.StringVar(&f.database, "database", "", "add a database of this `KIND`, and run the project's migrations; only postgresql is supported")
+	flags.IntVar(&f.Replicas, "replicas", 1, "`NUMBER` of database replicas, each on a different node")
+	flags.StringVar(&f.Health, "health", "", "HTTP `PATH` for the health check (default: a route found in the source code)")
+	flags.BoolVar(&f.Dockerfile, "dockerfile", false, "build and run the Dockerfile, even if the project could be run another way")
+	flags.BoolVar(&f.noCompose, "no-compose", false, "write an HCL model even if the project has a Compose file; the model is then deployed instead")
 	_ = cmd.RegisterFlagCompletionFunc("database", cobra.FixedCompletions([]string{"postgresql"}, cobra.ShellCompDirectiveNoFileComp))
 	for _, name := range []string{"host", "replicas", "health"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
@@ -50,9 +50,9 @@ func (f *initFlags) register(cmd *cobra.Command) {
 func (f *initFlags) complete(cmd *cobra.Command) error {
 	switch f.Database = f.database != ""; {
 	case f.Database && f.database != "postgresql" && f.database != "postgres":
-		return usagef("use postgresql; docs/models/DATABASES.md shows how to add others to the model", "--database %q is not known", f.database)
+		return usagef("use postgresql; docs/models/DATABASES.md shows how to add other databases to the model", "--database %q is not known", f.database)
 	case !f.Database && cmd.Flags().Changed("replicas"):
-		return usagef("add --database postgresql; for more instances of the program, see instances in the model", "--replicas are those of a database")
+		return usagef("add --database postgresql; to run more instances of the program, set instances in the model", "--replicas sets the number of replicas of a database, so it needs --database")
 	case !f.Database:
 		f.Replicas = 0
 	}
@@ -63,11 +63,13 @@ func newInitCommand(c *console) *cobra.Command {
 	var f initFlags
 	cmd := &cobra.Command{
 		Use:   "init [DIR]",
-		Short: "Write a first model for the project in a directory",
-		Long: "Write services.hcl for the project in DIR, by default the current directory. It recognises Go, Rust, Python, Node.js, a Procfile,\n" +
-			"a Dockerfile, a static site and a lone executable. For anything else it writes an example that runs. A project with a Compose\n" +
-			"file needs no model, and gets none.\n\n" +
-			"It also writes .isonomiaignore, which keeps .git, .env and keys on this machine. It changes no existing file, and needs no cluster.",
+		Short: "Generate an HCL model for a project without a Compose file",
+		Long: "Generate services.hcl for the source code in DIR (default: the current directory). That file is an HCL model, Isonomia's own\n" +
+			"format for describing services. A project that has a Compose file needs no model, so the command writes nothing for it.\n\n" +
+			"The command recognises Go, Rust, Python, Node.js, a Procfile, a Dockerfile, a static site and a single executable. For\n" +
+			"anything else, it writes a working example.\n\n" +
+			"The command also writes .isonomiaignore, which prevents .git, .env and keys from being uploaded. It changes no existing\n" +
+			"file, and needs no cluster.",
 		Example:           "  isonomia init\n  isonomia init hello && isonomia dev hello\n  isonomia init --host shop.example.org --database postgresql",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
@@ -100,7 +102,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 		return r, err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return r, usagef("name the directory of your project", "%v", err)
+		return r, usagef("give the directory of your project", "%v", err)
 	}
 	if err := checkNoModel(dir); err != nil {
 		return r, err
@@ -110,13 +112,13 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 	}
 	r.Guess = scaffold.Detect(os.DirFS(dir), filepath.Base(abs), f.Options)
 	if err := r.Check(); err != nil {
-		return r, usagef("run it in the project's directory, or correct the flags: see isonomia init --help", "nothing was written: %v", err)
+		return r, usagef("run the command in the project's directory, or correct the flags: see isonomia init --help", "nothing was written: %v", err)
 	}
 	if assumed := r.Listening(); assumed != "" {
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
 	if len(r.Packages) > 0 {
-		r.Notes = append(r.Notes, "If the nodes lack its programs: "+c.hinted(ospackage.Command(r.Packages, "NODE...")))
+		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.hinted(ospackage.Command(r.Packages, "NODE...")))
 	}
 	r.Next = c.stepsAfterInit(dir)
 	if pkg := r.PackageDir(); pkg != "" { // first, so that no failure leaves a model that would send keys
@@ -136,10 +138,10 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 
 // initCompose writes nothing: deploy would take a model instead of the Compose file.
 func (c *console) initCompose(dir, file string, asked scaffold.Options) (initResult, error) {
-	const instead = "If that file is only for development, add --no-compose."
+	const instead = "If the Compose file is only for development, add --no-compose."
 	if asked != (scaffold.Options{}) {
-		return initResult{}, usagef("Write it there, as in x-isonomia: {ingress: HOST} on a service: see docs/reference/COMPOSE.md. "+instead,
-			"%s describes this project, so there is no model to add that to", file)
+		return initResult{}, usagef("Put the setting into the Compose file, for example x-isonomia: {ingress: HOST} on a service: see docs/reference/COMPOSE.md. "+instead,
+			"%s describes this project, so no model is written, and these flags cannot be applied", file)
 	}
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
 	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.hinted(ospackage.Command(g.Packages, "NODE..."))}
@@ -151,7 +153,7 @@ func checkNoModel(dir string) error {
 	for _, e := range entries {
 		if name := strings.ToLower(e.Name()); config.IsModelFile(name) && !strings.HasPrefix(name, ".") { // a file system may ignore case
 			return &api.Error{Code: api.CodeConflict, Message: filepath.Join(dir, e.Name()) + " exists, so nothing was written",
-				Hint: "All *.hcl files of a directory are its model. Edit that file, or move it away."}
+				Hint: "All *.hcl files in a directory together form its model. Edit the existing file, or move it away."}
 		}
 	}
 	return err
@@ -169,8 +171,8 @@ func (r *initResult) protect(dir string) error {
 	}
 	sent, err := rules.Overlooked(os.DirFS(dir), private)
 	if len(sent) > 0 {
-		return &api.Error{Code: api.CodeConflict, Message: file + " lets private files into the package, so nothing was written",
-			Hint: "Add these lines to it, with ! before those that the service needs:\n" + strings.Join(sent, "\n")}
+		return &api.Error{Code: api.CodeConflict, Message: file + " would allow private files to be uploaded in the package, so nothing was written",
+			Hint: "Add these lines to that file, and put ! before the files that the service needs:\n" + strings.Join(sent, "\n")}
 	}
 	return err
 }
@@ -191,9 +193,9 @@ func (c *console) stepsAfterInit(dir string) []string {
 
 func (r *initResult) text() string {
 	text := fmt.Sprintf("Found %s.\nWrote %s. The service is called %s.\n", r.Found, strings.Join(r.Written, ", "), r.Service)
-	next := "Read the model, and then"
+	next := "Review the model, and then"
 	if r.Kind == scaffold.Compose {
-		text, next = fmt.Sprintf("Found %s. It is deployed as it is, so nothing was written.\n", r.Found), "Next"
+		text, next = fmt.Sprintf("Found %s. Isonomia deploys a Compose file directly, so nothing was written.\n", r.Found), "Next"
 	}
 	if len(r.Notes) > 0 {
 		text += "\n- " + strings.Join(r.Notes, "\n- ") + "\n"

@@ -14,10 +14,12 @@ func newUpgradeKeeperCommand(c *console) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "upgrade-keeper [NODE...]",
-		Short: "Replace keepers that an upgrade could not replace in place",
-		Long: "Replace the keepers that isonomia status names as too old, or those of the given nodes. The keeper is the parent of a\n" +
-			"node's service processes, so they restart: they stop, dependents first, and start again on the same node.\n\n" +
-			"The command goes to the next node when they run again. It leaves a node alone whose keeper is new enough.",
+		Short: "Restart a node's services to finish upgrading its keeper",
+		Long: "Replace the keeper, which is the process that supervises a node's services. An upgrade normally replaces the keeper without\n" +
+			"restarting services. Use this command when isonomia status reports that a keeper is too old for that.\n\n" +
+			"The command acts on the given nodes, or by default on all nodes with an old keeper. The services on each node are stopped,\n" +
+			"dependents first, and started again on the same node. The command continues with the next node when those services are\n" +
+			"running again. It skips a node whose keeper is new enough.",
 		Example:           "  isonomia upgrade-keeper\n  isonomia upgrade-keeper n2 --yes",
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeNodes(c),
@@ -25,7 +27,7 @@ func newUpgradeKeeperCommand(c *console) *cobra.Command {
 			return upgradeKeepers(cmd.Context(), c, client, nodes, yes)
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -38,9 +40,9 @@ func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes [
 		nodes = status.OldKeepers
 	}
 	if len(nodes) == 0 {
-		c.sayf("No node reports an old keeper.")
+		c.sayf("No node reports an old keeper process.")
 	} else if !yes {
-		if err := c.confirm(ctx, fmt.Sprintf("Restart the processes on %s?", oneLine(strings.Join(nodes, ", ")))); err != nil {
+		if err := c.confirm(ctx, fmt.Sprintf("Restart the processes on %s, to replace the keeper that supervises them?", oneLine(strings.Join(nodes, ", ")))); err != nil {
 			return err
 		}
 	}

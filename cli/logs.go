@@ -36,7 +36,9 @@ func newLogsCommand(c *console) *cobra.Command {
 	var verbose bool
 	cmd := &cobra.Command{
 		Use:   "logs [SERVICE...]",
-		Short: "Show the output of all or some services, in order of time",
+		Short: "Show the logs of all or some services, merged by time",
+		Long: "Show the standard output and standard error of services, from all nodes, merged in order of time. If you name no service,\n" +
+			"the command shows the logs of all services of the project.",
 		Example: "  isonomia logs\n  isonomia logs -f --tail 10 web db\n  isonomia logs --since 15m --on n2 web\n" +
 			"  isonomia logs --grep 'error|panic' web\n  isonomia logs --json web | jq -r .text",
 		Args:              cobra.ArbitraryArgs,
@@ -50,7 +52,7 @@ func newLogsCommand(c *console) *cobra.Command {
 				return err
 			}
 			if slices.Contains(args, "") { // an unset variable of a script
-				return usagef("leave it out for all services", "the name of a service is empty")
+				return usagef("to see the logs of all services, omit the argument", "the name of a service is empty")
 			}
 			query.Service = strings.Join(args, ",")
 			query.Brief = !verbose && !c.json
@@ -62,11 +64,11 @@ func newLogsCommand(c *console) *cobra.Command {
 	flags.BoolVarP(&query.Follow, "follow", "f", false, "keep showing new lines until Ctrl-C")
 	flags.IntVarP(&query.Tail, "tail", "n", 100, "start with the newest `N` lines; -1 for all")
 	flags.Lookup("tail").Value = countOrAll{flags.Lookup("tail").Value}
-	flags.BoolP("timestamps", "t", true, "has no effect: each line has its time")
-	flags.StringVar(&since, "since", "", "only lines since this `TIME`: RFC 3339, or how long ago, for example 15m")
+	flags.BoolP("timestamps", "t", true, "has no effect: every line has a timestamp")
+	flags.StringVar(&since, "since", "", "only lines since this `TIME`: an RFC 3339 time, or a duration such as 15m")
 	flags.StringVar(&until, "until", "", "only lines up to this `TIME`")
-	flags.StringVar(&query.Grep, "grep", "", "only lines that match this regular `EXPRESSION`; case counts if it has a capital letter")
-	flags.BoolVar(&verbose, "verbose", false, "show every start and end with its ids, also those of jobs that succeed")
+	flags.StringVar(&query.Grep, "grep", "", "only lines that match this regular `EXPRESSION`; the match is case-sensitive if the expression has a capital letter")
+	flags.BoolVar(&verbose, "verbose", false, "show every process start and exit with its ids, even for jobs that succeed")
 	flags.StringVar(&query.Node, "on", "", "only lines from this `NODE`")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	return cmd
@@ -145,7 +147,7 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 
 // missing warns that the output lacks the lines of these nodes. It writes to stderr, also under --json.
 func (c *console) missing(nodes []string) {
-	fmt.Fprintf(c.err, "%s lines from %s are missing: down, or no answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
+	fmt.Fprintf(c.err, "%s lines from %s are missing: the node is down, or does not answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
 }
 
 // endOfStream returns err, or nil after Ctrl-C, which is the normal way to end --follow.
@@ -176,7 +178,7 @@ func (c *console) showLine(line api.LogLine) error {
 
 func newAuditCommand(c *console) *cobra.Command {
 	cmd := eventsCommand(c, api.EventQuery{Audit: true})
-	cmd.Use, cmd.Short = "audit", "Show who changed something, or tried to, through which node"
+	cmd.Use, cmd.Short = "audit", "Show the audit log: who changed what, or tried to"
 	cmd.Example = "  isonomia audit\n  isonomia audit -f --json >> audit.log"
 	return cmd
 }
@@ -186,7 +188,7 @@ func newEventsCommand(c *console) *cobra.Command { return eventsCommand(c, api.E
 func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "events",
-		Short:             "Show what happened: crashes, restarts, new nodes, new leaders",
+		Short:             "Show cluster events, such as crashes, restarts and new nodes",
 		Example:           "  isonomia events\n  isonomia events -f --tail 0\n  isonomia events --service web\n  isonomia events --json | jq -r .kind",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -208,8 +210,8 @@ func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&query.Follow, "follow", "f", false, "keep showing new events until Ctrl-C")
 	cmd.Flags().IntVarP(&query.Tail, "tail", "n", 100, "start with the newest `N` events; -1 for all")
-	cmd.Flags().StringVar(&query.System, "system", "", "only what concerns the system with this `NAME`")
-	cmd.Flags().StringVar(&query.Service, "service", "", "only what concerns the service with this `NAME`")
+	cmd.Flags().StringVar(&query.System, "system", "", "show only the entries about the system (deployed project) with this `NAME`")
+	cmd.Flags().StringVar(&query.Service, "service", "", "show only the entries about the service with this `NAME`")
 	_ = cmd.RegisterFlagCompletionFunc("service", completeServices(c))
 	return cmd
 }

@@ -20,8 +20,9 @@ func newMembersCommand(c *console) *cobra.Command {
 		Use:   "members",
 		Short: "List the nodes of the cluster",
 		Long: "List the nodes of the cluster.\n\n" +
-			"RTT is the round trip from the node that you ask. CLOCK is how far a node's clock is ahead (+) of that node's, or\n" +
-			"behind it (-), exact to half of RTT. Both are empty for that node itself, and for one that does not answer it.",
+			"RTT is the round-trip time to a node, measured from the node that answers this command. CLOCK shows how far a node's clock\n" +
+			"is ahead of (+) or behind (-) the clock of the answering node, with an error of up to half the RTT. Both columns are empty\n" +
+			"for the answering node itself, and for a node that does not respond.",
 		Example:           "  isonomia members\n  isonomia members --json | jq -r '.[] | select(.status==\"alive\").name'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

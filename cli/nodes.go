@@ -16,9 +16,10 @@ import (
 
 func newWhatIfCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "whatif",
-		Short:   "Show what would happen if nodes failed or were drained",
-		Long:    "Show what the cluster would do if the given nodes failed or were drained. Nothing changes.",
+		Use:   "whatif",
+		Short: "Show what would happen if nodes failed or were drained",
+		Long: "Show what the cluster would do if the given nodes failed, or if you drained them (moved all services away from them). The\n" +
+			"command changes nothing.",
 		Example: "  isonomia whatif down n2\n  isonomia whatif drain n2 n3",
 		Args:    cobra.NoArgs,
 	}
@@ -82,8 +83,9 @@ func newDrainCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all services away from a node",
-		Long: "Move all services away from a node, with their data, and wait until the node is empty. Services that may run on no other\n" +
-			"node are stopped. The node gets no services until isonomia drain --undo NODE. You see first what would happen.",
+		Long: "Move all services and their data away from a node, for example before maintenance, and wait until the node is empty.\n" +
+			"Services that cannot run on any other node are stopped. The command first shows what would happen.\n\n" +
+			"No service is placed on the node again until you run isonomia drain --undo NODE.",
 		Example:           "  isonomia drain n2\n  isonomia drain n2 --dry-run\n  isonomia drain n2 --undo",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
@@ -96,9 +98,9 @@ func newDrainCommand(c *console) *cobra.Command {
 	}
 	dryRunFlag(cmd, &d.dryRun)
 	cmd.Flags().BoolVar(&d.undo, "undo", false, "allow services on the node again")
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&d.noWait, "no-wait", false, "return at once, without waiting for the end")
-	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the drain goes on (default: wait until the node is empty)")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&d.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")
+	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the drain continues (default: wait until the node is empty)")
 	return cmd
 }
 
@@ -133,9 +135,9 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 	case d.json:
 		return d.printJSON(done)
 	case d.leave:
-		d.sayf("%s has left the cluster, and its agent stops. isonomia agent --rejoin brings it back.", oneLine(node))
+		d.sayf("%s has left the cluster, and its agent stops. To add the node again, run isonomia agent --rejoin on it.", oneLine(node))
 	case d.undo:
-		d.sayf("Instances may be placed on %s again. Those that have left it stay where they are.", oneLine(node))
+		d.sayf("Instances may be placed on %s again. Instances that were moved away stay on their new nodes.", oneLine(node))
 	case d.noWait:
 		d.sayf("%s is drained from now on.", oneLine(node))
 	case len(d.staying) > 0:
@@ -202,11 +204,14 @@ func newLeaveCommand(c *console) *cobra.Command {
 	d := &drain{console: c, leave: true}
 	cmd := &cobra.Command{
 		Use:   "leave NODE",
-		Short: "Drain a node, then take it out of the cluster",
-		Long: "Move all services away from a node, as isonomia drain does, wait until other nodes have copies of its snapshots, and take\n" +
-			"it out of the cluster. Its agent stops. The node keeps its name and key: isonomia agent --rejoin brings it back. You see\n" +
-			"first what would happen. Ctrl-C ends only the waiting; isonomia drain --undo NODE keeps the node in the cluster.\n\n" +
-			"The data of undeployed services and replaced volumes go to another node as a snapshot, which a later deployment restores.",
+		Short: "Move a node's services away, then take it out of the cluster",
+		Long: "Take a healthy node out of the cluster. The command first shows what would happen. It then moves all services away from the\n" +
+			"node, as isonomia drain does, and waits until other nodes have copies of the node's snapshots. Finally the node leaves, and\n" +
+			"its agent stops.\n\n" +
+			"The node keeps its name and key, so isonomia agent --rejoin can add it to the cluster again. Ctrl-C stops only the waiting.\n" +
+			"To keep the node in the cluster, run isonomia drain --undo NODE.\n\n" +
+			"The data of undeployed services and of replaced volumes is copied to another node as a snapshot, which a later deployment\n" +
+			"restores.",
 		Example:           "  isonomia leave n2\n  isonomia leave n2 --yes --timeout 10m",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
@@ -214,7 +219,7 @@ func newLeaveCommand(c *console) *cobra.Command {
 			return d.run(cmd.Context(), client, args[0])
 		}),
 	}
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the node still leaves (default: wait until it has left)")
 	return cmd
 }
@@ -237,7 +242,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		}
 		select {
 		case <-ctx.Done():
-			return withHint(err, "the node stays drained, and leaves when it can; to cancel: isonomia drain --undo "+node)
+			return withHint(err, "the node stays drained, and leaves the cluster as soon as it can; to cancel: isonomia drain --undo "+node)
 		case <-time.After(firstPause):
 		}
 	}
@@ -306,12 +311,15 @@ func newRemoveCommand(c *console) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a lost or compromised node from the cluster for ever",
-		Long: "Remove a node from the cluster for ever, whether it is up or not. From then on its key is refused, and the keys that it\n" +
-			"knew are replaced. Services whose data were on it continue from a replica in sync, or else from the newest snapshot that\n" +
-			"another node or a backup has; you see first how old that is. Without any, they wait for isonomia restore.\n" +
-			"To take a healthy node out with its newest data, use isonomia leave.\n\n" +
-			"If the node's agent can still be reached, it stops its services. Otherwise they run until somebody stops them.",
+		Short: "Permanently remove a lost or compromised node",
+		Long: "Permanently remove a node from the cluster, whether the node is up or down. The cluster refuses the node's key from then on,\n" +
+			"and replaces the keys that the node knew. To take out a healthy node without losing its newest data, use isonomia leave\n" +
+			"instead.\n\n" +
+			"A service whose data was on the node continues from a replica that is in sync. Without such a replica, the service continues\n" +
+			"from the newest snapshot on another node or in a backup. The command first shows how old that snapshot is. A service with no\n" +
+			"copy at all waits until you run isonomia restore.\n\n" +
+			"If the node's agent can still be reached, the agent stops the node's services. Otherwise those services keep running until\n" +
+			"you stop them or switch the machine off.",
 		Example:           "  isonomia remove n3",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
@@ -358,20 +366,20 @@ func newRemoveCommand(c *console) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
 func removeQuestion(r api.Removal) string {
 	if r.Up {
-		return fmt.Sprintf("%s is up. Cut it off now, for ever?", oneLine(r.Node))
+		return fmt.Sprintf("%s is up. Disconnect it now, and remove it from the cluster permanently?", oneLine(r.Node))
 	}
-	return fmt.Sprintf("Remove %s for ever?", oneLine(r.Node))
+	return fmt.Sprintf("Remove %s from the cluster permanently?", oneLine(r.Node))
 }
 
 func unasked(r api.Removal) (lines []string) {
 	for _, system := range r.Unasked {
-		lines = append(lines, fmt.Sprintf("system %s lacks writes, and %s cannot be asked whether an old copy there has them: keep its disk", system, r.Node))
+		lines = append(lines, fmt.Sprintf("system %s lacks writes, and %s cannot be asked whether an old copy of the data on that node contains them: keep the node's disk", system, r.Node))
 	}
 	return lines
 }
@@ -385,29 +393,29 @@ func exposures(r api.Removal) (lines []string) {
 		lines = append(lines, fmt.Sprintf("%s could read the data of %s", r.Node, strings.Join(r.Data, ", ")))
 	}
 	if len(r.Certificates) > 0 {
-		lines = append(lines, fmt.Sprintf("%s could read the keys of the certificates of %s. Replace them: isonomia certificates renew HOST", r.Node, strings.Join(r.Certificates, ", ")))
+		lines = append(lines, fmt.Sprintf("%s could read the keys of the certificates of %s. Replace the certificates: isonomia certificates renew HOST", r.Node, strings.Join(r.Certificates, ", ")))
 	}
 	for _, name := range r.Remotes {
-		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace it at the provider, and here: isonomia backup remote set %[2]s --login", r.Node, name))
+		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace the credentials at the storage provider, and then in the cluster: isonomia backup remote set %[2]s --login", r.Node, name))
 	}
 	if len(r.APITokens) > 0 {
-		lines = append(lines, fmt.Sprintf("%s may have seen these API tokens, so they are revoked: %s. Their users need new ones (isonomia api-token create NAME) and the new CA (isonomia ca)",
+		lines = append(lines, fmt.Sprintf("%s may have seen these API tokens, so they are revoked: %s. Their users need new tokens (isonomia api-token create NAME) and the new CA certificate (isonomia ca)",
 			r.Node, strings.Join(r.APITokens, ", ")))
 	}
 	if r.RecoveryKey {
-		lines = append(lines, fmt.Sprintf("the recovery key has been on %s, so it is replaced. Make a new one, and keep it outside the cluster: isonomia recovery-key FILE", r.Node))
+		lines = append(lines, fmt.Sprintf("the recovery key has been on %s, so it is replaced. Create a new recovery key, and keep it outside the cluster: isonomia recovery-key FILE", r.Node))
 	}
 	return lines
 }
 
 // exposedSecrets returns a warning about the secrets that a removed node could read.
 func exposedSecrets(r api.Removal) string {
-	return fmt.Sprintf("secrets that %s could read: %s. Change them where they are used, and here: isonomia secret set --system SYSTEM NAME", r.Node, strings.Join(r.Secrets, ", "))
+	return fmt.Sprintf("secrets that %s could read: %s. Change these secrets where they are used, and in the cluster: isonomia secret set --system SYSTEM NAME", r.Node, strings.Join(r.Secrets, ", "))
 }
 
 func removedState(s api.RemovedState, now time.Time) string {
 	if s.Server != "" {
-		return fmt.Sprintf("data of %s: they go on with those of %s", s.Service, s.Server)
+		return fmt.Sprintf("data of %s: it is part of the data of %s, and is recovered together with that server", s.Service, s.Server)
 	}
 	if p := s.Promotion; p != nil {
 		return fmt.Sprintf("data of %s: the replica on %s becomes the primary; %s", s.Service, p.Node, p.Loss())
@@ -417,7 +425,7 @@ func removedState(s api.RemovedState, now time.Time) string {
 		waits = ", and the service waits for a restore"
 	}
 	if s.Generation == 0 {
-		return fmt.Sprintf("data of %s: no other node has a snapshot, so they are lost with the node%s", s.Service, waits)
+		return fmt.Sprintf("data of %s: no other node has a snapshot, so the data is lost with the node%s", s.Service, waits)
 	}
 	source := "snapshot " + number(s.Generation)
 	if s.Remote != "" {

@@ -20,11 +20,12 @@ func newPlanCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan [DIR]",
 		Short: "Show what a deployment would change, and why",
-		Long: "Show what isonomia deploy would start, stop, move and restart for the model in DIR (default: the current directory), and\n" +
-			"why. No service changes. Packages are sent to the node and built, because the plan depends on their content.\n\n" +
-			"With --explain, the plan also says for each service that starts or moves why it goes to its node, and why not to each\n" +
-			"other node. --explain=web,db does that for these services.",
-		Example:           "  isonomia plan ./mysystem\n  isonomia plan --explain=web ./mysystem\n  isonomia plan --json ./mysystem | jq '.changes[].action'",
+		Long: "Show which services isonomia deploy would start, stop, move and restart, and why, for the Compose project or HCL model in\n" +
+			"DIR (default: the current directory). No service is changed. Images and packages are uploaded and built, because the plan\n" +
+			"depends on their content.\n\n" +
+			"With --explain, the plan also shows, for each service that starts or moves, why its node was chosen and why each other node\n" +
+			"was not. --explain=web,db explains the placement of those services.",
+		Example:           "  isonomia plan\n  isonomia plan --explain=web ./shop\n  isonomia plan --json ./shop | jq '.changes[].action'",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -42,7 +43,7 @@ func newPlanCommand(c *console) *cobra.Command {
 	op.modelFlags(cmd)
 	op.options.register(cmd)
 	op.volumesFlag(cmd)
-	cmd.Flags().StringSliceVar(&explain, "explain", nil, "also say why each `SERVICE` goes to its node, and not to another")
+	cmd.Flags().StringSliceVar(&explain, "explain", nil, "also show why each `SERVICE` is placed on its node, and not on another node")
 	cmd.Flags().Lookup("explain").NoOptDefVal = "*"
 	_ = cmd.RegisterFlagCompletionFunc("explain", cobra.NoFileCompletions)
 	return cmd

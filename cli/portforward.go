@@ -28,11 +28,14 @@ func newPortForwardCommand(c *console) *cobra.Command {
 	f, address := &forwarder{console: c}, ""
 	cmd := &cobra.Command{
 		Use:   "port-forward SERVICE[@NODE] [[LOCAL:]PORT...]",
-		Short: "Reach a service's ports from this machine",
-		Long: "Listen on this machine, and lead each connection to a TCP port of a service, also a closed one, until Ctrl-C. PORT is a name or\n" +
-			"a number; the default is all that the model declares, which in a Compose file are those under ports and expose. LOCAL is the\n" +
-			"number on this machine; :PORT takes any free one.\n\n" +
-			"When the service moves or fails over, open connections end. New ones wait, and reach it on its new node.",
+		Short: "Forward local ports to a service",
+		Long: "Listen on this machine, and forward each connection to a TCP port of a service, until you press Ctrl-C. This also works for\n" +
+			"ports that are not published outside the cluster.\n\n" +
+			"PORT is the name or number of the service's port. By default, all ports that the service declares are forwarded; in a\n" +
+			"Compose file, these are the entries under ports and expose. LOCAL is the port number on this machine. Write :PORT to use any\n" +
+			"free local port.\n\n" +
+			"When the service moves or fails over, open connections are closed. New connections wait until they can reach the service on\n" +
+			"its new node.",
 		Example:           "  isonomia port-forward db 5432\n  isonomia port-forward db 15432:5432\n  isonomia port-forward web@n2 8080:http :admin",
 		Args:              between(1, -1),
 		ValidArgsFunction: oneArgument(completeServices(c)),
@@ -52,7 +55,7 @@ func newPortForwardCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &f.req.System)
-	cmd.Flags().StringVar(&address, "address", "127.0.0.1", "listen at this `IP` address")
+	cmd.Flags().StringVar(&address, "address", "127.0.0.1", "listen on this `IP` address")
 	return cmd
 }
 
@@ -103,7 +106,7 @@ func (f *forwarder) run(interrupt context.Context, mappings []portMapping) error
 	defer f.work.Wait()
 	defer fail(nil)
 	if f.fail = fail; !f.host.IsLoopback() {
-		f.note(fmt.Sprintf("everybody who reaches this machine can connect to %s, under your name", f.req.Service))
+		f.note(fmt.Sprintf("everybody who reaches this machine can connect to %s through the forwarded port, with your permissions", f.req.Service))
 	}
 	for _, m := range mappings {
 		f.req.Port = m.port
@@ -133,7 +136,7 @@ func (f *forwarder) listen(ctx context.Context, local int, p api.ForwardPort) (e
 		}
 	}
 	if err != nil {
-		return &api.Error{Code: api.CodeFailed, Message: err.Error(), Hint: fmt.Sprintf("name another local port as NUMBER:%s, or any as :%[1]s", p.Port)}
+		return &api.Error{Code: api.CodeFailed, Message: err.Error(), Hint: fmt.Sprintf("choose another local port with NUMBER:%s, or any free port with :%[1]s", p.Port)}
 	}
 	context.AfterFunc(ctx, func() { l.Close() })
 	req := f.req
@@ -181,6 +184,6 @@ func (f *forwarder) report(ctx context.Context, err error) {
 	f.saying.Lock()
 	defer f.saying.Unlock()
 	if ctx.Err() == nil {
-		f.note("a connection has failed: " + explain(err).Message)
+		f.note("a forwarded connection has failed: " + explain(err).Message)
 	}
 }

@@ -17,7 +17,7 @@ func newPortsCommand(c *console) *cobra.Command {
 	traffic := false
 	cmd := &cobra.Command{
 		Use:               "ports [--traffic]",
-		Short:             "List the ports and ids that are reserved for services",
+		Short:             "List the ports and numeric ids that are reserved for services",
 		Example:           "  isonomia ports\n  isonomia ports --traffic\n  isonomia ports --json | jq '.[] | select(.service==\"web\").number'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -78,13 +78,13 @@ func problemsOf(s api.Status) (problems []api.Problem) {
 		add(s.Warning, "")
 	}
 	for _, n := range s.Sick {
-		add(n.Node+" takes nothing new: "+n.Why, "")
+		add(n.Node+" accepts no new services: "+n.Why, "")
 	}
 	for _, line := range s.NotAnswering {
 		add(line, "")
 	}
 	for _, node := range s.OldKeepers {
-		add("the keeper on "+node+" is too old to be replaced in place", "isonomia upgrade-keeper "+node)
+		add("the keeper process on "+node+" is too old to be replaced without restarting the node's services", "isonomia upgrade-keeper "+node)
 	}
 	return problems
 }
@@ -96,7 +96,7 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	case api.CodeOf(err) == api.CodeNoQuorum && !stale:
 		return withHint(err, "to see what this node knows itself: isonomia status --all --stale")
 	case api.CodeOf(err) == api.CodeNotFound:
-		return withHint(err, "the release of this node does not know --all: upgrade it, or name a system with --system")
+		return withHint(err, "this node runs an earlier release that does not support --all: upgrade the node, or select one system with --system")
 	case err != nil:
 		return err
 	case c.json:

@@ -17,9 +17,10 @@ func newProfileCommand(c *console) *cobra.Command {
 	var seconds int
 	kinds := api.ProfileKinds()
 	cmd := &cobra.Command{
-		Use:       "profile " + strings.Join(kinds, "|"),
-		Short:     "Save a profile of a node's agent, for go tool pprof",
-		Long:      "Save a profile that shows where a node's agent spends its processor time or memory. Only admins may do that.",
+		Use:   "profile " + strings.Join(kinds, "|"),
+		Short: "Save a CPU or memory profile of an agent, for go tool pprof",
+		Long: "Save a Go profile that shows where the agent (the Isonomia process on a node) spends its CPU time or memory. Only admins may\n" +
+			"run this command.",
 		Example:   "  isonomia profile cpu --on n2 --seconds 30\n  isonomia profile heap -o heap.pprof && go tool pprof -top heap.pprof",
 		Args:      between(1, 1),
 		ValidArgs: kinds,
@@ -44,12 +45,12 @@ func newProfileCommand(c *console) *cobra.Command {
 			if c.json {
 				return c.printJSON(map[string]string{"file": file})
 			}
-			_, err = fmt.Fprintf(c.out, "Saved. To read it: go tool pprof -top %s\n", file)
+			_, err = fmt.Fprintf(c.out, "Saved the profile. To read it: go tool pprof -top %s\n", file)
 			return err
 		}),
 	}
-	cmd.Flags().StringVar(&node, "on", "", "`NAME` of the node (default: the one that answers)")
-	cmd.Flags().IntVar(&seconds, "seconds", api.DefaultProfileSeconds, "how long a cpu profile samples")
+	cmd.Flags().StringVar(&node, "on", "", "`NAME` of the node to profile (default: the node that answers this command)")
+	cmd.Flags().IntVar(&seconds, "seconds", api.DefaultProfileSeconds, "number of seconds for which a cpu profile collects samples")
 	cmd.Flags().StringVarP(&output, "output", "o", "", "`FILE` to write (default: KIND.pprof)")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	return cmd

@@ -13,11 +13,12 @@ func newPromoteCommand(c *console) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "promote SERVICE",
-		Short: "Give a PostgreSQL server or a mirror another primary",
-		Long: "Make another node the primary of a PostgreSQL server or a mirror: the one with the best copy, or the one that --to names.\n" +
-			"Any mirrored service stands for its mirror. The plan is shown, you are asked, and the command waits for the new primary.\n\n" +
-			"A primary that works hands over in a switchover. One that does not work, or whose node is down, is replaced without its\n" +
-			"help. No acknowledged write is lost, unless the plan says so.",
+		Short: "Make a replica the primary of a PostgreSQL server or mirror",
+		Long: "Promote a replica to be the primary of a replicated PostgreSQL server, or of a mirror (a disk that is replicated between two\n" +
+			"nodes). To promote a mirror, name any service whose data is on the mirror. The command chooses the node with the best copy\n" +
+			"of the data, unless you give --to. It shows the plan, asks for confirmation, and waits for the new primary.\n\n" +
+			"If the current primary works, it hands over in a planned switchover. If the primary has failed or its node is down, it is\n" +
+			"replaced without its cooperation. No acknowledged write is lost, unless the plan warns of that.",
 		Example:           "  isonomia promote postgres --dry-run\n  isonomia promote postgres --to n2",
 		Args:              between(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -52,9 +53,9 @@ func newPromoteCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().StringVar(&req.To, "to", "", "the `NODE` of the new primary")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "do not wait for the lease of a node that is down, because the machine is off")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().StringVar(&req.To, "to", "", "promote the replica on this `NODE`")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "do not wait until the lease of a failed node has expired; use this only if that machine is switched off")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeNodes(c))
 	dryRunFlag(cmd, &dryRun)
 	return cmd
@@ -66,7 +67,7 @@ func sayPromoted(c *console, done api.Promoted) error {
 	}
 	c.sayf("The primary of %s is on %s: %s.", oneLine(done.Service), oneLine(done.Promotion.Node), done.Promotion.Loss())
 	if done.MayRunOn != "" {
-		c.sayf("The former one may still answer clients on %s, which cannot be reached: switch that machine off if you can.", oneLine(done.MayRunOn))
+		c.sayf("The former primary may still answer clients on %s, which cannot be reached. Switch that machine off if you can.", oneLine(done.MayRunOn))
 	}
 	return nil
 }

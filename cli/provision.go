@@ -25,11 +25,11 @@ import (
 func newNodeCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "node",
-		Short:   "Set up, list, upgrade and uninstall machines",
+		Short:   "Install, list, upgrade and uninstall nodes over ssh",
 		Example: "  isonomia node add root@n1 root@n2 root@n3\n  isonomia node upgrade",
 		Args:    subcommandOnly,
 		RunE: func(*cobra.Command, []string) error {
-			return usagef("see isonomia node --help", "node needs one of add, list, upgrade and uninstall")
+			return usagef("see isonomia node --help", "node needs one of the subcommands add, list, upgrade and uninstall")
 		},
 	}
 	cmd.AddCommand(append(nodeHelpers(c), newNodeAddCommand(c), newNodeListCommand(c), newNodeUpgradeCommand(c), newNodeUninstallCommand(c))...)
@@ -53,7 +53,7 @@ type sshFlags struct {
 func (f *sshFlags) register(cmd *cobra.Command) {
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	flags := cmd.Flags()
-	flags.StringVar(&f.from, "from", "", "`PATH` of the directory of make dist, of one of its files, or of a program (default: this program)")
+	flags.StringVar(&f.from, "from", "", "`PATH` of the release to install: the directory that make dist creates, one of its files, or an executable (default: this program)")
 	flags.StringArrayVarP(&f.ssh, "ssh-option", "o", nil, "`OPTION` for ssh, such as IdentityFile=~/.ssh/servers (repeatable)")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
 	_ = cmd.MarkFlagFilename("from")
@@ -92,12 +92,15 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	var o provision.AddOptions
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]USER@HOST...",
-		Short: "Install Isonomia on machines, and make them nodes",
-		Long: "Check all machines over ssh, then install the program and start its agent under systemd. USER is root, or may use sudo.\n" +
-			"A node is named after its host, unless you give a NAME.\n\n" +
-			"If you are logged in, the machines join that cluster. Otherwise the first one creates a cluster: you are logged in as\n" +
-			"its admin, and its recovery key moves to this computer. So it does with a new name for --context. After any failure, repeat the command.\n\n" +
-			"On a terminal, it offers to install a container runtime. --install adds other packages, also to nodes that you have: give their names.",
+		Short: "Install Isonomia on machines, and add them to a cluster",
+		Long: "Check all the given machines over ssh, then install Isonomia on them and start its agent under systemd. USER must be root,\n" +
+			"or be allowed to use sudo. Each node is named after its host, unless you give a NAME. If anything fails, run the same\n" +
+			"command again.\n\n" +
+			"If you are logged in to a cluster, the machines join that cluster. If you are not logged in, or if --context gives a new\n" +
+			"name, the first machine creates a new cluster. You are then logged in as its admin, and the cluster's recovery key, which\n" +
+			"decrypts its secrets and backups, is moved to this computer.\n\n" +
+			"In a terminal, the command offers to install a container runtime, which Compose projects need. --install installs other\n" +
+			"packages of the Linux distribution. To install packages on existing nodes, give the names of those nodes.",
 		Example: "  isonomia node add root@10.0.0.1 root@10.0.0.2 root@10.0.0.3\n" +
 			"  isonomia node add --role worker --from dist edge=ann@10.0.0.4\n" +
 			"  isonomia node add --install postgresql,python3-venv n1 n2",
@@ -107,7 +110,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 				return usagef("use manager or worker", "--role %q is not known", o.Role)
 			}
 			if o.Person = cmp.Or(o.Person, personName(c.getenv)); !state.ValidName(o.Person) {
-				return usagef(config.NameHint, "--as %q cannot be the name of a person", o.Person)
+				return usagef(config.NameHint, "--as %q cannot be the name of a user", o.Person)
 			}
 			for _, name := range o.Packages {
 				if !ospackage.Valid(name) {
@@ -130,13 +133,13 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	f.register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Role, "role", "manager", "`ROLE` of the nodes that join: manager or worker")
-	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which others reach that machine (repeatable; default: that of its default route)")
+	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which other nodes reach that machine (repeatable; default: the address of its default route)")
 	flags.Lookup("advertise").DefValue = "" // not "[]"
-	flags.StringSliceVar(&o.Ignore, "ignore", nil, "go on although the doctor's check `CODE` fails, such as peer_udp behind a NAT (repeatable)")
-	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the distribution, with apt-get or dnf (repeatable)")
-	flags.BoolVar(&o.Runtime, "containers", false, "install runc where there is no container runtime; =false: do not ask")
-	flags.StringVar(&o.Person, "as", "", "your `NAME` in a new cluster (default: your user name)")
-	flags.StringVar(&o.KeyFile, "recovery-key-file", "", "new `FILE` for the recovery key of a new cluster (default: beside the login)")
+	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")
+	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the Linux distribution, with apt-get or dnf (repeatable)")
+	flags.BoolVar(&o.Runtime, "containers", false, "install runc on machines that have no container runtime; with --containers=false, neither install it nor ask")
+	flags.StringVar(&o.Person, "as", "", "your user `NAME` in a new cluster (default: your user name on this computer)")
+	flags.StringVar(&o.KeyFile, "recovery-key-file", "", "write the recovery key of a new cluster to this new `FILE` (default: a file next to your saved login)")
 	_ = cmd.MarkFlagFilename("recovery-key-file")
 	return cmd
 }
@@ -161,11 +164,11 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 	var o provision.UpgradeOptions
 	cmd := &cobra.Command{
 		Use:   "upgrade [NODE | USER@HOST]...",
-		Short: "Upgrade Isonomia on one node after the other",
-		Long: "Replace the program over ssh and restart the agent, on the given nodes or on all, the leader last. Services keep running.\n" +
-			"Give USER@HOST once for a node that was not added from this computer.\n\n" +
-			"The next node waits until this one is well, and the command stops at the first problem. A node on which the new\n" +
-			"agent does not start gets its former program back.",
+		Short: "Upgrade Isonomia on the nodes, one node at a time",
+		Long: "Replace the Isonomia program over ssh and restart the agent, on the given nodes or on all nodes. The leader is upgraded\n" +
+			"last. Services keep running. For a node that was not added from this computer, give USER@HOST the first time.\n\n" +
+			"The command waits until each upgraded node is healthy before it continues with the next node, and stops at the first\n" +
+			"problem. If the new agent does not start on a node, the previous version is put back on that node.",
 		Example: "  isonomia node upgrade\n  isonomia node upgrade --from dist n3",
 		Args:    between(0, -1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -183,8 +186,8 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 		},
 	}
 	f.register(cmd)
-	cmd.Flags().BoolVar(&o.AllowDowngrade, "allow-downgrade", false, "install a version that is older than a node's, or may be")
-	cmd.Flags().DurationVar(&o.Timeout, "timeout", 2*time.Minute, "`DURATION` to wait for the cluster to be well, before and after each node")
+	cmd.Flags().BoolVar(&o.AllowDowngrade, "allow-downgrade", false, "allow installing a version that is, or may be, older than the version on a node")
+	cmd.Flags().DurationVar(&o.Timeout, "timeout", 2*time.Minute, "`DURATION` to wait for the cluster to be healthy, before and after each node")
 	return cmd
 }
 
@@ -219,9 +222,9 @@ func sudoPasswords(ctx context.Context, c *console) func(destination string, aga
 	return func(destination string, again bool) (string, error) {
 		question := "Password for sudo at " + destination
 		if again {
-			question = "That was refused. " + question
+			question = "That password was refused. " + question
 		} else if last != "" {
-			question += " (Enter: the same)"
+			question += " (press Enter to reuse the previous password)"
 		}
 		fmt.Fprint(c.err, question+": ")
 		defer fmt.Fprintln(c.err)

@@ -48,8 +48,9 @@ func newPSCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ps [SERVICE...]",
 		Short: "List a project's containers, as docker compose ps does",
-		Long: "List the containers of the Compose project in the current directory, or of --system, with the node of each. Stopped containers\n" +
-			"and finished jobs appear only with --all. isonomia status shows more: volumes, problems, and what the failure of a node would cost.",
+		Long: "List the containers of the Compose project in the current directory, or of the project that --system names, and the node on\n" +
+			"which each container runs. Stopped containers and finished jobs appear only with --all.\n\n" +
+			"isonomia status shows more: volumes, problems, and what would be lost if a node failed.",
 		Example:           "  isonomia ps\n  isonomia ps --all --system shop\n  isonomia ps --services --status running",
 		ValidArgsFunction: completeServices(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -74,7 +75,7 @@ func newPSCommand(c *console) *cobra.Command {
 	flags.BoolVarP(&o.quiet, "quiet", "q", false, "print only the containers' names")
 	flags.BoolVar(&o.services, "services", false, "print only the services' names")
 	flags.StringArrayVar(&o.states, "status", nil, "only containers in this `STATE`: created, running, restarting, paused, exited or dead (repeatable)")
-	flags.StringArrayVar(&o.filters, "filter", nil, "`status=STATE`, the same as --status")
+	flags.StringArrayVar(&o.filters, "filter", nil, "filter by `status=STATE`, the same as --status")
 	_ = cmd.RegisterFlagCompletionFunc("status", cobra.NoFileCompletions)
 	_ = cmd.RegisterFlagCompletionFunc("filter", cobra.NoFileCompletions)
 	acceptFlags(cmd, "no-trunc")

@@ -23,10 +23,12 @@ func newPullCommand(c *console) *cobra.Command {
 	var o pullOptions
 	cmd := &cobra.Command{
 		Use:   "pull [SERVICE...]",
-		Short: "Fetch a project's newest images, for the next up",
-		Long: "Look up the tag of each service's image, and send the cluster what it lacks of those images. Nothing restarts.\n\n" +
-			"This machine remembers the images, and its next isonomia up deploys exactly these. isonomia up --pull always does both in one step.",
-		Example:           "  isonomia pull && isonomia up\n  isonomia pull web\n  isonomia pull --system shop   # without a checkout",
+		Short: "Pull a project's newest images, for the next isonomia up",
+		Long: "Look up the tag of each service's image in its registry, and send the cluster the parts of those images that it does not\n" +
+			"have yet. No service restarts.\n\n" +
+			"This machine remembers which images were pulled, and the next isonomia up on this machine deploys exactly those images.\n" +
+			"isonomia up --pull always pulls and deploys in one step.",
+		Example:           "  isonomia pull && isonomia up\n  isonomia pull web\n  isonomia pull --system shop   # outside the project's directory",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.options.services = args
@@ -43,7 +45,7 @@ func newPullCommand(c *console) *cobra.Command {
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only errors")
 	cmd.Flags().BoolVar(&o.includeDeps, "include-deps", false, "also pull the images of the named services' dependencies")
-	cmd.Flags().BoolVar(&o.ignoreFailures, "ignore-pull-failures", false, "only warn of an image that cannot be pulled")
+	cmd.Flags().BoolVar(&o.ignoreFailures, "ignore-pull-failures", false, "print a warning instead of failing if an image cannot be pulled")
 	acceptFlags(cmd, "ignore-buildable")
 	return cmd
 }
@@ -85,7 +87,7 @@ func (op *operation) pull(ctx context.Context, o pullOptions) error {
 		results = append(results, result)
 	}
 	if err := pending.save(); err != nil {
-		return fmt.Errorf("remember the pulled images: %w", err)
+		return fmt.Errorf("save the list of pulled images: %w", err)
 	}
 	switch {
 	case failed != nil:

@@ -104,6 +104,6 @@ func (op *operation) forgetPulledImages() {
 		return false
 	})
 	if err := op.pulled.save(); err != nil {
-		op.warn("the pulled images stay remembered: " + err.Error())
+		op.warn("could not update the list of pulled images, so the next deployment may use them again: " + err.Error())
 	}
 }

@@ -23,14 +23,14 @@ var receiverKinds = []state.ReceiverKind{state.ReceiverWebhook, state.ReceiverSl
 func newReceiverCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "receiver",
-		Short:   "Set where alerts go",
+		Short:   "Configure the receivers to which alerts are sent",
 		Example: "  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts receiver list",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	list := &cobra.Command{
 		Use:               "list",
-		Short:             "List the receivers, without their addresses",
+		Short:             "List the receivers of alerts, without their secret URLs",
 		Example:           "  isonomia alerts receiver list --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -39,9 +39,9 @@ func newReceiverCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.AddCommand(newReceiverAddCommand(c), list,
-		newReceiverChangeCommand(c, "remove", "Remove receivers", (*api.Client).RemoveReceiver),
-		newReceiverChangeCommand(c, "mute", "Send nothing to receivers until they are unmuted", (*api.Client).MuteReceiver),
-		newReceiverChangeCommand(c, "unmute", "Send to muted receivers again", (*api.Client).UnmuteReceiver))
+		newReceiverChangeCommand(c, "remove", "Remove receivers of alerts", (*api.Client).RemoveReceiver),
+		newReceiverChangeCommand(c, "mute", "Stop sending alerts to receivers until they are unmuted", (*api.Client).MuteReceiver),
+		newReceiverChangeCommand(c, "unmute", "Resume sending alerts to muted receivers", (*api.Client).UnmuteReceiver))
 	return cmd
 }
 
@@ -116,12 +116,14 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 	var files receiverFiles
 	cmd := &cobra.Command{
 		Use:   "add NAME KIND [URL... | -- COMMAND...]",
-		Short: "Add a receiver",
-		Long: "Add a receiver. KIND is webhook, slack, discord, ntfy, mail, alertmanager, command or heartbeat.\n\n" +
-			"The URL is a secret, so it is read from standard input or --url-file, and never shown again. Only the URL of a mail server or of\n" +
-			"Alertmanager may be an argument, if it has no password.\n\n" +
-			"For mail, smtp:// requires STARTTLS, smtps:// is TLS, and smtp+plain:// is for a local relay. A command gets the alerts as JSON on\n" +
-			"standard input. A heartbeat is called only while there is no problem.",
+		Short: "Add a receiver, which is a destination for alerts",
+		Long: "Add a receiver, which is a destination for alerts. KIND is webhook, slack, discord, ntfy, mail, alertmanager, command or\n" +
+			"heartbeat.\n\n" +
+			"A receiver's URL is a secret, so the command reads the URL from standard input or from --url-file, and never shows it again.\n" +
+			"Only the URL of a mail server or of Alertmanager may be given as an argument, and only if it contains no password.\n\n" +
+			"For mail, smtp:// requires STARTTLS, smtps:// uses TLS, and smtp+plain:// is unencrypted, for a local relay. A command\n" +
+			"receiver gets the alerts as JSON on standard input. A heartbeat receiver is a URL that the cluster calls regularly while\n" +
+			"there is no problem, so that an external monitor can alert you when the calls stop.",
 		Example: "  isonomia alerts receiver add ops slack < url.txt\n" +
 			"  isonomia alerts receiver add watch heartbeat --url-file ping.txt\n" +
 			"  isonomia alerts receiver add admins mail smtp://bot@example.org \\\n" +
@@ -140,9 +142,9 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			text := "The receiver " + req.Name + " is added. Try it: isonomia alerts test " + req.Name + "\n"
+			text := "The receiver " + req.Name + " is added. To test it: isonomia alerts test " + req.Name + "\n"
 			if added.SigningKey != "" {
-				text += "Its messages are signed with this key, which is not shown again:\n" + added.SigningKey + "\n"
+				text += "Messages to this receiver are signed with this key, which is not shown again:\n" + added.SigningKey + "\n"
 			}
 			return c.printEither(added, text)
 		}),
@@ -151,13 +153,13 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 	flags.StringVar(&files.url, "url-file", "", "read the URL from `FILE`; for Alertmanager, one line for each instance")
 	flags.StringVar(&files.secret, "secret-file", "", "read the signing key, mail password or bearer token from `FILE`; - is standard input")
 	flags.StringVar(&files.ca, "ca-file", "", "trust only the certificate authorities in `FILE`")
-	flags.StringVar(&req.Severity, "severity", api.SeverityWarning, "the least `SEVERITY` that counts: critical, warning or info")
-	flags.StringSliceVar(&req.Systems, "system", nil, "only the problems of these `SYSTEMS`, and a lost quorum")
-	flags.StringVar(&req.Endpoint.Label, "label", "", "call the cluster `NAME` in messages (default: its id)")
+	flags.StringVar(&req.Severity, "severity", api.SeverityWarning, "minimum `SEVERITY` of the alerts to send: critical, warning or info")
+	flags.StringSliceVar(&req.Systems, "system", nil, "send only alerts about these `SYSTEMS` (deployed projects), and about a lost quorum")
+	flags.StringVar(&req.Endpoint.Label, "label", "", "`NAME` of the cluster to show in messages (default: the cluster's id)")
 	flags.StringVar(&req.Endpoint.From, "from", "", "send mail from `ADDRESS`")
 	flags.StringArrayVar(&req.Endpoint.To, "to", nil, "send mail to `ADDRESS`; may be repeated")
 	flags.StringVar(&req.Endpoint.User, "user", "", "run the command as `USER` (default: nobody)")
-	flags.BoolVar(&req.Replace, "replace", false, "replace the receiver of that name")
+	flags.BoolVar(&req.Replace, "replace", false, "replace an existing receiver with the same name")
 	return cmd
 }
 
@@ -167,11 +169,11 @@ func receiverArguments(req *api.ReceiverRequest, args []string) error {
 	req.Name, req.Kind = args[0], args[1]
 	switch {
 	case strings.ContainsAny(req.Name, ":/") || !slices.Contains(receiverKinds, kind):
-		return usagef("The kinds are webhook, slack, discord, ntfy, mail, alertmanager, command and heartbeat.", "the first two arguments must be a name and a kind")
+		return usagef("The kinds are webhook, slack, discord, ntfy, mail, alertmanager, command and heartbeat.", "the first two arguments must be a name and a kind of receiver")
 	case kind == state.ReceiverCommand:
 		req.Endpoint.Command = rest
 	case len(rest) > 0 && kind != state.ReceiverMail && kind != state.ReceiverAlertmanager || slices.ContainsFunc(rest, hasURLPassword):
-		return usagef("Give it on standard input, or with --url-file.", "this URL is a secret, and every user of this machine can read arguments")
+		return usagef("Give the URL on standard input, or with --url-file.", "this URL is a secret, so it cannot be an argument: every user of this machine can read a command's arguments")
 	default:
 		req.Endpoint.URLs = rest
 	}
@@ -191,7 +193,7 @@ func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRe
 		f.url = cmp.Or(f.url, "-")
 	}
 	if f.url == "-" && f.secret == "-" {
-		return usagef("Put one of them into a file.", "the URL and the secret cannot both come from standard input")
+		return usagef("Put one of them into a file, and use --url-file or --secret-file.", "the URL and the secret cannot both come from standard input")
 	}
 	urls, err := c.readSettingFile(ctx, f.url, "URL")
 	if err != nil {

@@ -24,29 +24,30 @@ func newReconstructCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reconstruct",
 		Short: "Rebuild a cluster after every node has lost its raft log",
-		Long: "Rebuild a cluster when no node has its raft log any more. Every node also keeps a journal; the cluster continues from the\n" +
-			"newest one. You see first what each node has, and which nodes do not answer.\n\n" +
-			"What was decided in the last seconds before the loss may be missing. Running services are not restarted. The command is\n" +
-			"refused while any node has a leader or its log.",
+		Long: "Rebuild a cluster when no node has its raft log any more. The raft log is the replicated record of the cluster's\n" +
+			"configuration. Every node also keeps a local copy of that configuration, called the journal, and the cluster is rebuilt from\n" +
+			"the newest journal. The command first shows what each node has, and which nodes do not respond.\n\n" +
+			"Changes from the last seconds before the loss may be missing. Running services are not restarted. The command refuses to run\n" +
+			"while any node still has a leader or a raft log.",
 		Example:           "  isonomia reconstruct\n  isonomia reconstruct --from n2\n  isonomia reconstruct --yes --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
 			return rebuild(c, cmd, client, rebuilding[api.Reconstruction]{
-				key: &key, yes: yes, question: "Go on from this journal?", render: renderReconstruction,
+				key: &key, yes: yes, question: "Rebuild the cluster from this journal?", render: renderReconstruction,
 				call: func(digest string) (api.Reconstruction, error) {
 					return client.Reconstruct(cmd.Context(), api.ReconstructRequest{Digest: digest, From: from, RecoveryKey: key.text})
 				},
 				digest: func(r api.Reconstruction) string { return r.Digest },
 				done: func(r api.Reconstruction) string {
-					return fmt.Sprintf("The cluster goes on from the journal of %s. See isonomia members and isonomia status --all.", oneLine(r.From))
+					return fmt.Sprintf("The cluster goes on from the journal of %s, which is that node's copy of the configuration. See isonomia members and isonomia status --all.", oneLine(r.From))
 				},
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&from, "from", "", "continue from the journal of this `NODE` (default: the newest journal)")
+	cmd.Flags().StringVar(&from, "from", "", "rebuild from the journal of this `NODE` (default: the newest journal)")
 	_ = cmd.RegisterFlagCompletionFunc("from", completeNodes(c))
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	key.flag(cmd)
 	return cmd
 }
@@ -116,10 +117,11 @@ func (k *recoveryKey) read() error {
 // sayClosed names the secrets that nobody can read any more.
 func sayClosed(w io.Writer, r api.Reconstruction) {
 	if len(r.Closed) > 0 {
-		fmt.Fprintf(w, "This node cannot read these secrets: %s. Running services keep their values. Run this command on a voter or a standby, or with --recovery-key-file FILE, or set the secrets again afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
+		fmt.Fprintf(w, "This node cannot read these secrets: %s. Running services keep their values. Run this command on a voter or a "+
+			"standby node, or add --recovery-key-file FILE, or set the secrets again afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
 	}
 	if len(r.ClosedStates) > 0 {
-		fmt.Fprintf(w, "Without the recovery key, the present snapshots of %s can be restored only on the nodes that have them.\n", oneLine(strings.Join(r.ClosedStates, ", ")))
+		fmt.Fprintf(w, "Without the recovery key, the existing snapshots of %s can be restored only on the nodes that store them.\n", oneLine(strings.Join(r.ClosedStates, ", ")))
 	}
 }
 
@@ -135,7 +137,7 @@ func (c *console) awaitLeader(cmd *cobra.Command, client *api.Client) error {
 		case <-cmd.Context().Done():
 			return cmd.Context().Err()
 		case <-late:
-			return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("there is no leader after %v", reconstructedWithin), Hint: "See the agent's log."}
+			return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("the rebuilt cluster still has no leader after %v", reconstructedWithin), Hint: "See the agent's log."}
 		case <-time.After(firstPause):
 		}
 	}
@@ -148,9 +150,9 @@ func renderReconstruction(w io.Writer, r api.Reconstruction, p painter, width in
 		note := n.Error
 		switch {
 		case n.Chosen:
-			note = "the cluster goes on from this"
+			note = "the cluster continues from this journal"
 		case n.Conflict:
-			note = "differs at the same entry: see --from"
+			note = "differs from the chosen journal at the same entry: see --from"
 		}
 		var gens []string
 		for _, system := range slices.Sorted(maps.Keys(n.Generations)) {
@@ -164,6 +166,6 @@ func renderReconstruction(w io.Writer, r api.Reconstruction, p painter, width in
 		fmt.Fprintf(w, laterText+"\n", oneLine(r.Later))
 	}
 	if len(r.Missing) > 0 {
-		fmt.Fprintf(w, "Members that do not answer: %s. They count as down, and are members still.\n", oneLine(strings.Join(r.Missing, ", ")))
+		fmt.Fprintf(w, "Members that do not answer: %s. These nodes are treated as down, and remain members of the cluster.\n", oneLine(strings.Join(r.Missing, ", ")))
 	}
 }

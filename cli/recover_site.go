@@ -15,9 +15,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const recoverSiteHelp = "With --from, the command does something else: it brings the systems of a lost cluster from its backups into this new one,\n" +
-	"with their packages, secrets and data. The nodes may be fewer, and have other names. You see a preview first. It never\n" +
-	"changes a system that exists, and goes on where it was if you repeat it. See docs/guides/BACKUP.md."
+const recoverSiteHelp = "With --from, the command has a different purpose: it restores a lost cluster from its backups into this new cluster. It\n" +
+	"recovers each system (deployed Compose project or HCL model) with its images, packages, secrets and data. The new cluster\n" +
+	"may have fewer nodes, and the nodes may have other names. The command first shows a preview. It never changes a system that\n" +
+	"already exists. If you run the command again, it resumes where it stopped. See docs/guides/BACKUP.md."
 
 // siteRecovery is recover --from.
 type siteRecovery struct {
@@ -32,9 +33,9 @@ type siteRecovery struct {
 func newSiteRecovery(c *console) *siteRecovery {
 	r := &siteRecovery{console: c, flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
 	r.from.register(r.flags)
-	r.flags.StringSliceVar(&r.req.Systems, "system", nil, "recover only the systems with these `NAMES`, in this order")
-	r.flags.StringToStringVar(&r.req.Nodes, "map-node", nil, "which node takes the place of an old one, as `OLD=NEW`")
-	r.flags.BoolVar(&r.req.AllowEmpty, "allow-empty", false, "start services whose data the backup lacks, instead of leaving them stopped")
+	r.flags.StringSliceVar(&r.req.Systems, "system", nil, "recover only the systems (deployed projects) with these `NAMES`, in this order")
+	r.flags.StringToStringVar(&r.req.Nodes, "map-node", nil, "`OLD=NEW`: the node NEW takes the place of the lost cluster's node OLD")
+	r.flags.BoolVar(&r.req.AllowEmpty, "allow-empty", false, "start services without data if the backup does not contain their data, instead of leaving them stopped")
 	r.flags.BoolVar(&r.dryRun, "dry-run", false, "only show the preview")
 	r.flags.DurationVar(&r.timeout, "timeout", 0, "how long to wait for each system's services to start (default: no limit)")
 	return r
@@ -72,7 +73,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 	done, err := r.send(ctx, client)
 	if err != nil {
 		e := *explain(err)
-		e.Hint = strings.TrimSpace(e.Hint + " Repeat the command to go on, here or on another manager.")
+		e.Hint = strings.TrimSpace(e.Hint + " To resume the recovery, repeat the command on this or another manager.")
 		return &e
 	}
 	for i, sys := range done.Systems {
@@ -112,16 +113,16 @@ func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) erro
 		}
 		return err
 	case len(failures) > 0 && r.dryRun:
-		return &api.Error{Code: api.CodeFailed, Message: "not all would come back: " + strings.Join(failures, "; ")}
+		return &api.Error{Code: api.CodeFailed, Message: "not all would come back from this backup: " + strings.Join(failures, "; ")}
 	case len(failures) > 0:
-		return &api.Error{Code: api.CodeFailed, Message: "not all has come back: " + strings.Join(failures, "; "),
-			Hint: "The cluster keeps trying. Remove the cause, and repeat the command to check. See \"Recover a site\" in docs/guides/BACKUP.md."}
+		return &api.Error{Code: api.CodeFailed, Message: "not all has come back from the backup: " + strings.Join(failures, "; "),
+			Hint: "The cluster keeps trying. Fix the cause, and repeat the command to check the result. See \"Recover a site\" in docs/guides/BACKUP.md."}
 	case r.dryRun:
 		return nil
 	}
 	r.sayf("Recovered %s from backup %s.", count(len(result.Systems), "system"), oneLine(result.Backup.ID))
 	if len(result.Remotes)+len(result.Receivers) > 0 {
-		r.sayf("Unless this is a fire drill, have this cluster take over:")
+		r.sayf("Unless you are only testing the recovery (a fire drill), make this cluster take over backups and alerts:")
 	}
 	for _, name := range result.Remotes {
 		r.sayf("  isonomia backup remote set %s --writable", oneLine(name))
@@ -145,15 +146,15 @@ func renderSiteRecovery(w io.Writer, r api.SiteRecovery, now time.Time, p painte
 	}
 	fmt.Fprintln(w)
 	if r.AdoptsKey {
-		say("Your recovery key becomes this cluster's, in place of the one that it has.")
+		say("Your recovery key replaces the current recovery key of this cluster.")
 	}
 	if len(r.Remotes) > 0 {
-		say("Remotes come back read-only: %s.", strings.Join(r.Remotes, ", "))
+		say("Remotes come back read-only, so this cluster does not write backups to them yet: %s.", strings.Join(r.Remotes, ", "))
 	}
 	if len(r.Receivers) > 0 {
 		say("Receivers of alerts come back muted: %s.", strings.Join(r.Receivers, ", "))
 	}
-	say("Services and schedules run with their real secrets, and reach whatever these machines reach.")
+	say("Services and scheduled jobs run with their real secrets, and can reach every external system that these machines can reach.")
 	for _, text := range r.Warnings {
 		fmt.Fprintln(w, p.yellow("warning:"), oneLine(text))
 	}
@@ -165,7 +166,7 @@ func renderRecoveredSystem(w io.Writer, sys api.RecoveredSystem, now time.Time, 
 	case api.RecoveryRefuse:
 		fmt.Fprintf(w, "%s: %s\n", p.red("is left out"), oneLine(sys.Reason))
 	case api.RecoveryResume:
-		fmt.Fprintln(w, "has come from this backup already. Only what it still waits for is fetched.")
+		fmt.Fprintln(w, "has come from this backup already. Only the data that is still missing is fetched.")
 	case api.RecoveryCreate:
 		fmt.Fprintf(w, "comes back, with %s:\n%s", count(sys.Secrets, "secret"), renderRecoveredServices(sys.Services, now, p, width))
 	}

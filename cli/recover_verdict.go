@@ -44,11 +44,11 @@ func shortfalls(sys api.RecoveredSystem) []string {
 		text := sys.Name + "/" + s.Name
 		switch {
 		case s.Unplaced:
-			text += " has no node"
+			text += " has no node to run on"
 		case s.CannotCommit:
-			text += " cannot commit"
+			text += " cannot commit transactions"
 		case s.Stopped && (s.NoData || s.Snapshot != nil && s.Snapshot.Verdict == string(state.VerdictBad)):
-			text += " has no sound data, and is stopped"
+			text += " has no sound data in the backup, and is stopped"
 		default:
 			continue
 		}
@@ -111,11 +111,11 @@ func (r *siteRecovery) await(ctx context.Context, node *api.Client, sys api.Reco
 	case replaced != nil:
 		return last, replaced
 	case ctx.Err() != nil:
-		return last, &api.Error{Code: api.CodeFailed, Message: "stopped watching; the recovery goes on"}
+		return last, &api.Error{Code: api.CodeFailed, Message: "stopped watching; the recovery continues in the background"}
 	case isWell(last):
 		return last, nil
 	}
-	return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("it has not come up within %s; the recovery goes on", r.timeout)}
+	return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the system has not come up within %s; the recovery continues in the background", r.timeout)}
 }
 
 // probation decides when the wait for a system ends. The cluster itself retries for ever.

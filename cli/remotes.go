@@ -21,8 +21,10 @@ import (
 
 func newRemoteCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "remote",
-		Short:   "Add, list, change and remove the places that hold backups",
+		Use:   "remote",
+		Short: "Add, list, change and remove backup destinations (remotes)",
+		Long: "A remote is a destination for backups: an S3 bucket, an SFTP server or a directory. The cluster backs up to every writable\n" +
+			"remote automatically.",
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup remote list",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -41,12 +43,12 @@ type remoteFlags struct {
 
 func (f *remoteFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.Func("keep", "the `AGE` at which backups expire, such as 90d (at first 365d)", optionalFlag(&f.req.Keep, parseAge))
-	flags.Func("lock", "S3: have the provider refuse deletions for this `TIME`, such as 30d; 0 for no lock", optionalFlag(&f.req.Lock, parseAge))
-	flags.Func("limit-rate", "upload at most so many `BYTES` a second, such as 2MiB; 0 for no limit", optionalFlag(&f.req.LimitRate, parseRate))
-	flags.BoolVar(&f.readOnly, "read-only", false, "only read the backups there")
-	flags.StringVar(&f.key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the backups there")
-	flags.BoolVar(&f.req.AllowUnsigned, "allow-unsigned", false, "accept backups that this recovery key has not signed")
+	flags.Func("keep", "`AGE` at which backups expire, such as 90d (365d for a new remote)", optionalFlag(&f.req.Keep, parseAge))
+	flags.Func("lock", "S3 only: make the provider refuse to delete backups for this `TIME`, such as 30d; 0 for no lock", optionalFlag(&f.req.Lock, parseAge))
+	flags.Func("limit-rate", "upload at most this many `BYTES` per second, such as 2MiB; 0 for no limit", optionalFlag(&f.req.LimitRate, parseRate))
+	flags.BoolVar(&f.readOnly, "read-only", false, "only read the backups on the remote, and write no new backups")
+	flags.StringVar(&f.key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the existing backups")
+	flags.BoolVar(&f.req.AllowUnsigned, "allow-unsigned", false, "accept backups that are not signed with this recovery key")
 	f.login.Register(flags)
 }
 
@@ -89,7 +91,7 @@ func parseAge(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > longest || strings.HasSuffix(text, "m") && !strings.Contains(text, "h") {
-		return 0, errors.New("write a time such as 30min, 36h, 30d, 8w, 6mo or 2y")
+		return 0, errors.New("write a duration such as 30min, 36h, 30d, 8w, 6mo or 2y")
 	}
 	return d, nil
 }
@@ -102,7 +104,7 @@ func parseRate(text string) (int64, error) {
 	}
 	amount, err := quantity.Parse(text)
 	if err != nil {
-		return 0, errors.New("write bytes a second, such as 500kB or 2MiB")
+		return 0, errors.New("write the rate in bytes per second, such as 500kB or 2MiB")
 	}
 	return (amount + quantity.Milli - 1) / quantity.Milli, nil
 }
@@ -111,9 +113,11 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 	var f remoteFlags
 	cmd := &cobra.Command{
 		Use:   "add NAME URL",
-		Short: "Try a remote, and back up to it from now on",
-		Long: "Try a remote on a scratch object, and add it. From then on every managed state goes there daily, or as often as its\n" +
-			"model says. A place that holds another cluster's backups can only be added with --read-only and that cluster's recovery key.\n\n" +
+		Short: "Test and add a remote, and back up to it from now on",
+		Long: "Add a remote, which is a destination for backups. The command first tests the remote with a temporary object. From then on,\n" +
+			"every volume and database that Isonomia manages is backed up to the remote daily, or as often as its Compose file or HCL\n" +
+			"model specifies.\n\n" +
+			"A location that contains another cluster's backups can be added only with --read-only and that cluster's recovery key.\n\n" +
 			remotelogin.Help,
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n" +
 			"  isonomia backup remote add s3 s3://backups/prod --lock 30d --keep 2y\n" +
@@ -133,7 +137,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 			if added.ReadOnly {
 				return sayRemote(c, added, "is added, read-only. See isonomia backup list.")
 			}
-			return sayRemote(c, added, c.hinted("works, and is added. Keep its URL and login with the recovery key.\nTo back up now: isonomia backup run"))
+			return sayRemote(c, added, c.hinted("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
 		}),
 	}
 	f.register(cmd)
@@ -147,9 +151,11 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 	var login, writable bool
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Change a remote's login or settings, or take it over",
-		Long: "Change what the flags name. A new login is tried first. At a terminal it asks before it gives up snapshots or backups.\n\n" +
-			"--writable makes this cluster the one that writes and prunes the remote. The cluster that did so until now stops.\n\n" + remotelogin.Help,
+		Short: "Change a remote's credentials or settings, or take it over",
+		Long: "Change the settings of a remote (a backup destination). Only the settings whose flags you give are changed. New credentials\n" +
+			"are tested before they are saved. In a terminal, the command asks for confirmation if snapshots or backups would be lost.\n\n" +
+			"--writable makes this cluster the only cluster that writes to the remote and deletes its old backups. The cluster that wrote\n" +
+			"to the remote until now can make no more backups there.\n\n" + remotelogin.Help,
 		Example:           "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
 		Args:              exactlyOne,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -157,11 +163,11 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 			login = login || slices.ContainsFunc([]string{"ssh-key-file", "password-file", "host-key", "ca-file"}, cmd.Flags().Changed)
 			switch {
 			case writable && f.readOnly:
-				return usagef("Give one of them.", "--writable and --read-only contradict each other")
+				return usagef("Use only one of the two flags.", "--writable and --read-only contradict each other")
 			case writable || cmd.Flags().Changed("read-only"):
 				f.req.ReadOnly = &f.readOnly
 			case !login && !slices.ContainsFunc([]string{"url", "keep", "lock", "limit-rate", "recovery-key-file"}, cmd.Flags().Changed):
-				return usagef("For a new login, add --login. See isonomia backup remote set --help.", "no flag says what to change")
+				return usagef("To change the credentials, add --login. See isonomia backup remote set --help.", "no flag says what to change about the remote")
 			}
 			if login && url == "" {
 				if url, err = remoteURL(cmd.Context(), client, args[0]); err != nil {
@@ -176,11 +182,11 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 		}),
 	}
 	f.register(cmd)
-	cmd.Flags().BoolVar(&login, "login", false, "read a new login from the environment or from files")
-	cmd.Flags().BoolVar(&writable, "writable", false, "take the remote over")
-	cmd.Flags().StringVar(&url, "url", "", "the `URL` to which the backups have moved; reads the login too")
-	cmd.Flags().BoolVar(&f.req.DropSnapshots, "drop-snapshots", false, "give up the snapshots that only this remote has, if its place lacks them")
-	cmd.Flags().BoolVar(&f.req.DisplaceWriter, "displace-writer", false, "take it over although another cluster has written there since the recovery")
+	cmd.Flags().BoolVar(&login, "login", false, "read new credentials from the environment or from files")
+	cmd.Flags().BoolVar(&writable, "writable", false, "make this cluster the only cluster that writes to the remote")
+	cmd.Flags().StringVar(&url, "url", "", "the new `URL` to which the backups have moved; also reads the credentials again")
+	cmd.Flags().BoolVar(&f.req.DropSnapshots, "drop-snapshots", false, "forget the snapshots that exist only on this remote, if they are missing at its location")
+	cmd.Flags().BoolVar(&f.req.DisplaceWriter, "displace-writer", false, "take over the remote even if another cluster has written to it since this cluster was recovered")
 	consent.register(cmd)
 	return cmd
 }
@@ -198,7 +204,7 @@ func setRemote(ctx context.Context, c *console, client *api.Client, consent remo
 		return err
 	}
 	if takesOver := req.ReadOnly != nil && !*req.ReadOnly; takesOver {
-		return sayRemote(c, changed, "is written by this cluster now, and by no other.")
+		return sayRemote(c, changed, "is written by this cluster now, and by no other cluster.")
 	}
 	return sayRemote(c, changed, "is changed.")
 }
@@ -226,7 +232,7 @@ func sayRemote(c *console, r api.RemoteChanged, what string) error {
 func newRemoteListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use:               "list",
-		Short:             "List the remotes",
+		Short:             "List the backup remotes",
 		Example:           "  isonomia backup remote list\n  isonomia backup remote list --json",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -237,7 +243,7 @@ func newRemoteListCommand(c *console) *cobra.Command {
 			case c.json:
 				err = printList(c, list)
 			case len(list) == 0:
-				c.sayf("There is no remote. Add one: isonomia backup remote add NAME URL")
+				c.sayf("There is no remote to store backups on. Add one: isonomia backup remote add NAME URL")
 			default:
 				_, err = fmt.Fprint(c.out, renderRemotes(list, c.now(), c.paint(), c.wrapWidth()))
 			}
@@ -269,9 +275,10 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 	var consent remoteConsent
 	var dropSnapshots bool
 	cmd := &cobra.Command{
-		Use:               "remove NAME",
-		Short:             "Stop using a remote",
-		Long:              "Forget a remote, its login and its keys. The backups stay where they are, and the present recovery key opens them.",
+		Use:   "remove NAME",
+		Short: "Stop backing up to a remote",
+		Long: "Remove a remote (a backup destination), with its credentials and keys, from the cluster. The backups on the remote are not\n" +
+			"deleted, and the current recovery key can still decrypt them.",
 		Example:           "  isonomia backup remote remove nas",
 		Args:              exactlyOne,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -286,7 +293,7 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 			return sayRemote(c, api.RemoteChanged{Remote: gone, Warnings: []string{}}, "is removed. Its backups stay in "+oneLine(gone.URL))
 		}),
 	}
-	cmd.Flags().BoolVar(&dropSnapshots, "drop-snapshots", false, "give up the snapshots that only this remote has")
+	cmd.Flags().BoolVar(&dropSnapshots, "drop-snapshots", false, "forget the snapshots that exist only on this remote")
 	consent.register(cmd)
 	return cmd
 }
@@ -295,7 +302,7 @@ func removeRemote(ctx context.Context, c *console, client *api.Client, consent r
 	if err := c.needsYes(consent.yes, "backup remote remove"); err != nil {
 		return api.Remote{}, err
 	}
-	question := "Stop backing up to " + oneLine(name) + "? Only the recovery key will open its backups."
+	question := "Stop backing up to " + oneLine(name) + "? You will need the recovery key to read the backups that are stored there."
 	switch agreed, err := consent.agree(ctx, c, client, api.RemotePlanRequest{Remove: name}, question); {
 	case err != nil:
 		return api.Remote{}, err

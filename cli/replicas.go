@@ -64,7 +64,7 @@ func mirrorNotes(in api.Instance) (notes []string) {
 func unsyncedMirror(s api.Status) string {
 	for _, in := range s.Instances {
 		if in.Mirrored && in.Role == api.RolePrimary && !in.Replicated {
-			return "The mirror is not in sync yet, and cannot take over from " + oneLine(in.Node) + " until it is."
+			return "The mirror is not in sync yet, so its second node cannot take over from " + oneLine(in.Node) + " until both nodes have the same data."
 		}
 	}
 	return ""

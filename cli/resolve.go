@@ -18,10 +18,12 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resolve SERVICE[@GENERATION] [DIRECTORY]",
 		Short: "Unpack a snapshot into a new directory, and print its path",
-		Long: "Unpack a snapshot (the newest, or the one with that number) into a new directory, to look at the files with other tools. The\n" +
-			"directory is DIRECTORY, or SERVICE-GENERATION in the current one. The service itself does not change. Files get the modes\n" +
-			"and times of the snapshot, and also the owners if you are root. Set-id bits of files and ACLs are left out.",
-		Example:           "  isonomia snapshots resolve staff@12\n  grep -r smith \"$(isonomia snapshots resolve staff /tmp/staff)\"",
+		Long: "Unpack a snapshot into a new directory on this machine, so that you can examine its files with other tools. The command uses\n" +
+			"the newest snapshot, unless GENERATION gives the number of another snapshot. The new directory is DIRECTORY, or by default\n" +
+			"SERVICE-GENERATION in the current directory. The running service does not change.\n\n" +
+			"Files get the permissions and times that they have in the snapshot, and also the owners if you are root. The setuid and\n" +
+			"setgid bits of files, and ACLs, are not restored.",
+		Example:           "  isonomia snapshots resolve uploads@12\n  grep -r smith \"$(isonomia snapshots resolve uploads /tmp/uploads)\"",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {

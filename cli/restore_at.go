@@ -18,7 +18,7 @@ func parseTarget(text string, zone *time.Location) (time.Time, error) {
 			}
 		}
 	}
-	return time.Time{}, usagef("for example --at '2026-12-29 14:03:05' in local time, or --at 2026-12-29T14:03:05.25Z", "--at %q is no date with a time", text)
+	return time.Time{}, usagef("for example --at '2026-12-29 14:03:05' in local time, or --at 2026-12-29T14:03:05.25Z", "--at %q is not a date with a time", text)
 }
 
 // coverageNotes has a line for each chain, with times that restore --at accepts.

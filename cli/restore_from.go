@@ -20,10 +20,10 @@ type restoreSource struct {
 }
 
 func (s *restoreSource) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.system, "from-system", "", "take the snapshot from the service of the same name in this `SYSTEM`")
-	cmd.Flags().StringVar(&s.backup, "from-backup", "", "take the snapshot from the backup with this `ID`; or a time, or \"latest\"")
-	cmd.Flags().StringVar(&s.at, "at", "", "recover a PostgreSQL server or one of its databases to this `TIME`")
-	cmd.Flags().StringVar(&s.remote, "remote", "", "with --from-backup: `NAME` of the remote, if there are several")
+	cmd.Flags().StringVar(&s.system, "from-system", "", "restore from the service with the same name in another `SYSTEM` (deployed project)")
+	cmd.Flags().StringVar(&s.backup, "from-backup", "", "restore from the backup with this `ID`; a time or \"latest\" also selects a backup")
+	cmd.Flags().StringVar(&s.at, "at", "", "restore a PostgreSQL server, or one of its databases, to this point in `TIME`")
+	cmd.Flags().StringVar(&s.remote, "remote", "", "with --from-backup: `NAME` of the backup remote, if there are several")
 }
 
 func (s restoreSource) given() bool { return s != restoreSource{} }
@@ -39,15 +39,15 @@ func (s *restoreSource) check(cmd *cobra.Command) (err error) {
 	case changed("from-system") && s.system == "", changed("from-backup") && s.backup == "":
 		return usagef("", "--from-system and --from-backup need a value")
 	case s.at != "" && cmd.Flags().NArg() == 0:
-		return usagef("name the server or a database", "--at is for one service")
+		return usagef("name the PostgreSQL server or one of its databases", "--at is for one service, and none was named")
 	case s.at != "" && (changed("dry-run") || changed("node")):
-		return usagef("isonomia snapshots shows which times are covered", "--at does not go with --dry-run or --node")
+		return usagef("isonomia snapshots shows the periods that can be restored", "--at cannot be combined with --dry-run or --node")
 	case s.remote != "" && s.backup == "":
-		return usagef("add --from-backup latest", "--remote says where a backup is")
+		return usagef("add --from-backup latest", "--remote selects the remote that stores a backup, so it needs --from-backup")
 	case s.given() && changed("dry-run"):
-		return usagef("the plan needs the snapshot, and a dry run copies none", "--dry-run does not go with --from-system or --from-backup")
+		return usagef("the plan can be made only after the snapshot is copied, and a dry run copies nothing", "--dry-run cannot be combined with --from-system or --from-backup")
 	case s.given() && changed("node"):
-		return usagef("restore first, and then move the service", "--node does not go with --from-system or --from-backup")
+		return usagef("restore first, and then move the service", "--node cannot be combined with --from-system or --from-backup")
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (s restoreSource) requests(ctx context.Context, client *api.Client, system 
 	}
 	services, err := managedServices(ctx, client, system)
 	if err == nil && len(services) == 0 {
-		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service of system %s has managed state", system), Hint: "Deploy it first."}
+		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service of system %s has managed state (data that Isonomia snapshots and restores)", system), Hint: "Deploy the system first."}
 	}
 	for _, service := range services {
 		all = append(all, api.RestoreRequest{System: system, Service: service})
@@ -92,12 +92,12 @@ func (s restoreSource) describe(system string) string {
 	if !s.given() {
 		return ""
 	}
-	text := fmt.Sprintf(" in system %s with those of system %s", system, cmp.Or(s.system, system))
+	text := fmt.Sprintf(" in system %s with the data of system %s", system, cmp.Or(s.system, system))
 	if s.backup != "" {
 		text += " in backup " + s.backup
 	}
 	if s.at != "" {
-		text += " as they were at " + s.target.Format(time.RFC3339Nano)
+		text += " as it was at " + s.target.Format(time.RFC3339Nano)
 	}
 	return text
 }
@@ -135,12 +135,12 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 	doing := "copying"
 	if s.at != "" {
 		doing = "recovering"
-		show.Line("Taking the data of " + s.target.Format(time.RFC3339Nano) + " from the archive. The service runs on meanwhile.")
+		show.Line("Taking the data of " + s.target.Format(time.RFC3339Nano) + " from the WAL archive. The service keeps running in the meantime.")
 	}
 	defer show.Meter(doing).End()
 	for _, req := range wanted {
 		if server := carriers[req.Service]; slices.Contains(restoredServices(copied), server) {
-			show.Line(oneLine(fmt.Sprintf("The data of %s come with those of %s.", req.Service, server)))
+			show.Line(oneLine(fmt.Sprintf("The data of %s is restored as part of the data of %s.", req.Service, server)))
 			continue
 		}
 		var snap api.Snapshot

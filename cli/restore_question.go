@@ -49,10 +49,10 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 	if wanted[0].TakeOver {
 		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", c.labels.In(strings.Join(restoredServices(wanted), ", ")), leftOnOldNode))
 	}
-	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describe(wanted[0].System)))
+	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describe(wanted[0].System)))
 }
 
-const leftOnOldNode = "Newer data stay on its old node, where the service may still be running."
+const leftOnOldNode = "Newer data stays on the old node, where the service may still be running."
 
 func takeOverQuestion(shown api.ActionPlan, now time.Time) string {
 	if shown.Promotion != nil {

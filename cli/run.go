@@ -22,12 +22,14 @@ func newRunCommand(c *console) *cobra.Command {
 	var req api.OneOffRequest
 	cmd := op.adjustment(&cobra.Command{
 		Use:   "run JOB [-- ARGUMENT...] | SERVICE[@NODE] COMMAND...",
-		Short: "Run a job, or a command in a fresh instance of a service",
-		Long: "Run a deployed job now, whether it has a schedule or not, and show its output while it runs. The arguments are added to its\n" +
-			"command, for this run only. Ctrl-C ends only the waiting: the job goes on.\n\n" +
-			"For another service, run a command in a fresh instance, even if the service is stopped or keeps crashing. That has the service's\n" +
-			"image, entry point, environment and data, but gets no clients. It has your input and terminal, and ends with this command.\n\n" +
-			"The program's exit code becomes that of this command.",
+		Short: "Run a job, or a one-off command in a new instance of a service",
+		Long: "Run a deployed job now, whether or not it has a schedule, and show its output while it runs. A job is a service that runs to\n" +
+			"completion, such as a migration. The arguments are appended to the job's command for this run only. Ctrl-C stops only the\n" +
+			"waiting; the job continues.\n\n" +
+			"For any other service, run COMMAND in a new, temporary instance, as docker compose run does. This works even if the service\n" +
+			"is stopped or keeps crashing. The instance has the service's image, entry point, environment and data, but receives no\n" +
+			"client connections. It uses your input and terminal, and is removed when this command exits.\n\n" +
+			"isonomia run exits with the exit code of the job or command.",
 		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01\n  isonomia run web -- ./manage.py createsuperuser\n" +
 			"  isonomia run db psql -h db -U postgres",
 		Args: between(1, -1),
@@ -111,7 +113,7 @@ func (op *operation) followJob(ctx context.Context, d *client.Deployment) error 
 	case failed != nil:
 		return exitStatus(max(op.fail(err), failed.ExitCode))
 	case ctx.Err() != nil:
-		return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the job goes on", Hint: "see isonomia status, and isonomia logs --follow " + d.Services[0]}
+		return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the job goes on running in the cluster", Hint: "see isonomia status, and isonomia logs --follow " + d.Services[0]}
 	}
 	return err
 }

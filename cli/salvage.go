@@ -15,11 +15,14 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 	var req api.SalvageRequest
 	cmd := &cobra.Command{
 		Use:   "salvage SERVICE[@GENERATION] [PATH...]",
-		Short: "List or bring back the files that a take-over left behind",
-		Long: "After a take-over, the old node saves its copy once it is back. This lists the files that only that copy has.\n\n" +
-			"With paths, the missing files below them are added to the running service; . is all. No file is overwritten.\n" +
-			"--dismiss ends the problem writes_lost, and deletes nothing.",
-		Example:           "  isonomia snapshots salvage volume-uploads\n  isonomia snapshots salvage volume-uploads 2027/01\n  isonomia snapshots salvage volume-uploads --dismiss",
+		Short: "List or recover files that were left behind by a failover",
+		Long: "Recover writes that were lost in a take-over. In a take-over, a service's node fails, and the service continues on another\n" +
+			"node from a snapshot. When the failed node is online again, it saves its old copy of the data. This command lists the files\n" +
+			"that exist only in that saved copy.\n\n" +
+			"If you give paths, the missing files below those paths are added to the running service. The path . means all files. No file\n" +
+			"is overwritten.\n\n" +
+			"--dismiss clears the problem writes_lost from isonomia status, and deletes nothing.",
+		Example:           "  isonomia snapshots salvage uploads\n  isonomia snapshots salvage uploads 2027/01\n  isonomia snapshots salvage uploads --dismiss",
 		Args:              between(1, math.MaxInt),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
@@ -46,7 +49,7 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &req.System)
-	cmd.Flags().BoolVar(&req.Dismiss, "dismiss", false, "end the problem, and keep the saved copy")
+	cmd.Flags().BoolVar(&req.Dismiss, "dismiss", false, "clear the problem writes_lost, and keep the saved copy")
 	return cmd
 }
 
@@ -67,10 +70,10 @@ func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
 	case len(found.Losses) == 0 && (found.Generation == 0 || req.Dismiss):
 		c.sayf("No take-over has left writes of %s behind.", oneLine(req.Service))
 	case req.Dismiss:
-		c.sayf("That is dismissed. Nothing was deleted.")
+		c.sayf("The report of lost writes is dismissed. Nothing was deleted.")
 		return
 	case found.Whole:
-		c.sayf("Single files of these data cannot be brought back. To load the copy elsewhere: isonomia snapshots export %s", snapshot)
+		c.sayf("Single files of this kind of data cannot be brought back. To load the whole saved copy elsewhere: isonomia snapshots export %s", snapshot)
 	case found.Generation != 0:
 		c.saySalvagedFiles(snapshot, found)
 	}
@@ -99,7 +102,7 @@ func (c *console) saySalvagedFiles(snapshot string, found api.Salvage) {
 		c.sayf("To bring back %s: isonomia snapshots salvage %s .", count(n, "missing file"), snapshot)
 	}
 	if counts[api.SalvageTaken] > 0 {
-		c.sayf("To compare the others: isonomia snapshots resolve %s", snapshot)
+		c.sayf("To compare the files that exist in two versions: isonomia snapshots resolve %s", snapshot)
 	}
 }
 
@@ -116,7 +119,7 @@ func (c *console) startEmpty(ctx context.Context, client *api.Client, req api.St
 			return err
 		}
 		fmt.Fprintln(c.talk(), renderActionPlan(shown, c.paint(), c.wrapWidth()))
-		if err := c.confirm(ctx, "Start it empty?"); err != nil {
+		if err := c.confirm(ctx, "Start the service empty, without its data?"); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ func inOrder[A, Q any](ctx context.Context, client *api.Client, route api.StepRo
 		err := sequence.Next(&answers[i])
 		switch {
 		case err != nil && ctx.Err() != nil && sequence.ByNode():
-			return nil, &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the node continues the command", Hint: "isonomia audit shows each step when it has ended"}
+			return nil, &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the node continues the command in the background", Hint: "isonomia audit shows each step once it has finished"}
 		case err != nil:
 			return nil, err
 		case each != nil:

@@ -18,9 +18,10 @@ func newSilenceCommand(c *console) *cobra.Command {
 	var every bool
 	cmd := &cobra.Command{
 		Use:   "silence [ALERT]",
-		Short: "Hold alerts back for a while",
-		Long: "Hold back one alert, by its id, or all that match the flags. What is still wrong when the silence ends is sent then.\n\n" +
-			"A critical problem stops heartbeats even if it is silenced.",
+		Short: "Suppress alerts for a period of time",
+		Long: "Suppress one alert, given by its id, or all alerts that match the flags. If a problem still exists when the silence ends,\n" +
+			"its alert is sent at that time.\n\n" +
+			"A critical problem stops the calls to heartbeat receivers even while it is silenced.",
 		Example:           "  isonomia alerts silence --on n3 --for 2h --why 'new disk'\n  isonomia alerts silence --system shop --code snapshot_overdue\n  isonomia alerts silence list",
 		Args:              oneOrNone,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -30,7 +31,7 @@ func newSilenceCommand(c *console) *cobra.Command {
 			case every == (req.AlertMatch != api.AlertMatch{}):
 				return usagef("See isonomia alerts silence --help.", "give either --all, or an alert's id, --code, --system, --service or --on")
 			case len(systems) > 1:
-				return usagef("Make one for each.", "a silence names one system")
+				return usagef("Create a separate silence for each system.", "a silence can name only one system")
 			case i >= 0:
 				req.System = all.Alerts[i].System
 			case req.Alert != "":
@@ -40,17 +41,17 @@ func newSilenceCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printEither(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end that sooner: isonomia alerts silence end %s\n", duration(req.For), describeMatch(req.AlertMatch), silence.ID))
+			return c.printEither(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end the silence sooner: isonomia alerts silence end %s\n", duration(req.For), describeMatch(req.AlertMatch), silence.ID))
 		}),
 	}
 	flags := cmd.Flags()
 	flags.DurationVar(&req.For, "for", time.Hour, "end the silence after `DURATION`")
 	flags.StringVar(&req.Code, "code", "", "only problems with this `CODE`")
-	flags.StringSliceVar(&systems, "system", nil, "only problems of the system `NAME` (default: of all, and of the cluster)")
+	flags.StringSliceVar(&systems, "system", nil, "only problems of the system (deployed project) with this `NAME` (default: problems of all systems and of the cluster)")
 	flags.StringVar(&req.Service, "service", "", "only problems of the service `NAME`")
-	flags.StringVar(&req.Node, "on", "", "only problems that name this `NODE`")
-	flags.StringVar(&req.Why, "why", "", "a `REASON` for the list")
-	flags.BoolVar(&every, "all", false, "all alerts")
+	flags.StringVar(&req.Node, "on", "", "only problems that concern this `NODE`")
+	flags.StringVar(&req.Why, "why", "", "`REASON` to show in the list of silences")
+	flags.BoolVar(&every, "all", false, "silence all alerts")
 	cmd.AddCommand(newSilenceListCommand(c), newSilenceEndCommand(c))
 	return cmd
 }
@@ -58,7 +59,7 @@ func newSilenceCommand(c *console) *cobra.Command {
 func newSilenceListCommand(c *console) *cobra.Command {
 	return &cobra.Command{
 		Use:               "list",
-		Short:             "List the silences that hold",
+		Short:             "List the active silences",
 		Example:           "  isonomia alerts silence list",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -21,11 +21,12 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	var latest, copies bool
 	cmd := &cobra.Command{
 		Use:   "snapshots [SERVICE]",
-		Short: "List the snapshots of services' data",
-		Long: "List the snapshots of one service, or of all, newest first: how old each is, its size, how much it added to the store,\n" +
-			"which nodes have a copy, whether and how fast it was restored into a scratch instance, and why it was taken.\n" +
-			"Then list the other copies of the data: live ones, replicas, old copies and backups.",
-		Example:           "  isonomia snapshots\n  isonomia snapshots staff --json | jq '.[0].holders'",
+		Short: "List the snapshots of volumes and databases",
+		Long: "List the snapshots of one volume or service, or of all, newest first. The table shows each snapshot's age and size, the disk\n" +
+			"space that it added (STORED), the nodes that store a copy, the result and duration of its test restore (VERIFIED), and why\n" +
+			"it was taken. A snapshot marked as stray is kept for manual recovery, and is never treated as the newest snapshot.\n\n" +
+			"A second table lists the other copies of the data: the live data, replicas, old copies on former nodes, and backups.",
+		Example:           "  isonomia snapshots\n  isonomia snapshots uploads --json | jq '.[0].holders'",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -47,7 +48,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				defer c.sayOtherCopies(cmd.Context(), client, system, service)
 			}
 			if len(list) == 0 && service != "" {
-				c.sayf("There are no snapshots of a service %q. See those of all: isonomia snapshots", service)
+				c.sayf("There are no snapshots of a service %q. To list the snapshots of all services: isonomia snapshots", service)
 				return nil
 			}
 			if len(list) == 0 {
@@ -61,7 +62,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &system)
 	cmd.Flags().BoolVar(&latest, "latest", false, "show only the newest snapshot of each service")
-	cmd.Flags().BoolVar(&copies, "copies", false, "list each copy on each node and remote, also with --json")
+	cmd.Flags().BoolVar(&copies, "copies", false, "list every copy of the data, on every node and backup remote; this also works with --json")
 	cmd.MarkFlagsMutuallyExclusive("latest", "copies")
 	cmd.AddCommand(newSnapshotSalvageCommand(c), newSnapshotDiffCommand(c), newSnapshotExportCommand(c), newSnapshotImportCommand(c), newSnapshotResolveCommand(c))
 	return cmd
@@ -95,7 +96,7 @@ func incompleteMark(s api.Snapshot) string {
 	if len(s.CutLacks) == 0 {
 		return ""
 	}
-	return "; incomplete: none of " + strings.Join(s.CutLacks, ", ") + " from that moment"
+	return "; incomplete: no snapshot of " + strings.Join(s.CutLacks, ", ") + " from that moment"
 }
 
 func strayMark(s api.Snapshot) string {
@@ -110,12 +111,13 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "snapshot [SERVICE...]",
-		Short: "Take a snapshot of services' data",
-		Long: "Take a snapshot of the data of the given services, or of all services with managed state. The volumes of one\n" +
-			"application are copied at one moment.\n\n" +
-			"Databases are copied while they run. A directory that a process writes to is copied in two steps: first while the\n" +
-			"service runs, and then, while it is stopped or frozen for a moment, what has changed meanwhile.",
-		Example:           "  isonomia snapshot staff\n  isonomia snapshot --why 'before the migration' staff rooms --json",
+		Short: "Take a snapshot of volumes and databases",
+		Long: "Take a snapshot of the given volumes or services. If you name none, the command takes a snapshot of every volume and\n" +
+			"database that Isonomia manages in the project. The volumes of one application are captured at the same moment.\n\n" +
+			"Databases with one of Isonomia's built-in types are copied while they run. A volume or directory that a process writes to is\n" +
+			"copied in two steps. The first step copies the files while the service runs. The second step briefly stops or freezes the\n" +
+			"service, and copies what has changed in the meantime.",
+		Example:           "  isonomia snapshot\n  isonomia snapshot uploads\n  isonomia snapshot --why 'before the migration' db_data uploads --json",
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if len(args) == 0 {
@@ -148,7 +150,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 				return printList(c, inOrderOf(args, taken, func(s api.SnapshotTaken) string { return s.Service }))
 			}
 			if len(taken) == 0 {
-				c.sayf("No service of system %s has managed state.", system)
+				c.sayf("No service of system %s has managed state (data that Isonomia snapshots).", system)
 			}
 			return nil
 		}),
@@ -185,7 +187,7 @@ func snapshotText(s api.SnapshotTaken) string {
 		what += fmt.Sprintf("; the service was stopped for %v", s.Pause.Round(time.Millisecond))
 	}
 	if len(s.LeftOut) > 0 {
-		what += "; not in it: " + oneLine(strings.Join(s.LeftOut, ", "))
+		what += "; not in the snapshot: " + oneLine(strings.Join(s.LeftOut, ", "))
 	}
 	return what + "."
 }
@@ -196,26 +198,36 @@ func newRestoreCommand(c *console) *cobra.Command {
 	var from restoreSource
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
-		Short: "Replace services' data with a snapshot",
-		Long: "Replace the data of a service with a snapshot: the newest one, or the one with that number. Without SERVICE, every service\n" +
-			"that has a snapshot goes back: the stores of an application together, to the newest moment at which all were saved.\n" +
-			"With --together the other stores of SERVICE's application go back to the moment of its snapshot; or name\n" +
-			"each of them, with its number.\n\n" +
-			"The service and those that use its data are stopped, its present data are saved as a new snapshot, the old snapshot is\n" +
-			"loaded and verified, and all are started again. So nothing is lost: what was written after the old snapshot is in the\n" +
-			"new one. If anything fails, the data are what they were.\n\n" +
-			"With --node the service also moves to that node. With --take-over a service whose node is down continues on another\n" +
-			"node from the snapshot; what its old node wrote later stays on that node. Its lease is waited out first. A service\n" +
-			"without a lease may still be running there, so switch that machine off if you can. For a PostgreSQL server or one of its\n" +
-			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION. Without SERVICE, all\n" +
-			"services whose data are on such nodes continue, from one moment.\n\n" +
-			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. The source\n" +
-			"does not change. A service of a database type keeps the owners, roles and passwords of this system. A database in an image,\n" +
-			"as in a Compose file, gets the users and passwords of the source along with its data, and you are warned of that.\n\n" +
-			"With --at a service of type postgresql, or one database in it, returns to any time that its archive covers, here or on\n" +
-			"a remote. TIME is local unless it has an offset, as in RFC 3339 and the output of psql.",
-		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
-			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24\n  isonomia restore orders --at '2026-12-29 14:03:05'",
+		Short: "Restore volumes and databases from a snapshot or backup",
+		Long: "Replace the data of a volume or service with a snapshot. The command uses the newest snapshot, unless GENERATION gives the\n" +
+			"number of another snapshot.\n\n" +
+			"Without SERVICE, every volume and database that has a snapshot is restored. Those that belong to one application are\n" +
+			"restored together, to the newest moment at which all of them were saved. With --together, the other volumes and databases of\n" +
+			"SERVICE's application are restored to the moment of SERVICE's snapshot. After --together, you can also list each of them\n" +
+			"with its snapshot number.\n\n" +
+			"A restore stops the services that use the data, and saves the current data as a new snapshot. It then loads and verifies the\n" +
+			"old snapshot, and starts the services again. Nothing is lost, because everything that was written after the old snapshot is\n" +
+			"in the new snapshot. If any step fails, the data stays as it was.\n\n" +
+			"With --node, the service also moves to that node.\n\n" +
+			"With --take-over, a service whose node is down continues on another node, from the snapshot. Data that was written after the\n" +
+			"snapshot stays on the old node. If the service has a lease (a time-limited permission to run), the command first waits until\n" +
+			"the lease expires. A service without a lease may still be running on the old node, so switch that machine off if you can.\n" +
+			"For a PostgreSQL server or one of its databases, a replica that is in sync is promoted instead, unless you give a\n" +
+			"GENERATION. Without SERVICE, all services whose data is on failed nodes continue, from snapshots of the same moment.\n\n" +
+			"With --from-system or --from-backup, the snapshot is first copied from another deployed project or from a backup. GENERATION\n" +
+			"is then the snapshot's number in that source, and the source does not change. A database in a container image, as in a\n" +
+			"Compose file, gets the users and passwords of the source along with the data, and the command warns you of that. A service\n" +
+			"with one of Isonomia's built-in database types keeps its own owners, roles and passwords.\n\n" +
+			"With --at, a service of type postgresql, or one of its databases, is restored to any point in time that its WAL archive\n" +
+			"covers, in the cluster or on a backup remote. TIME is local time, unless it has an offset as in RFC 3339 or in the output of\n" +
+			"psql.",
+		Example: "  isonomia restore uploads --dry-run\n" +
+			"  isonomia restore uploads@12 --yes\n" +
+			"  isonomia restore uploads@12 --node n3\n" +
+			"  isonomia restore uploads --take-over\n" +
+			"  isonomia restore uploads --system staging --from-system prod\n" +
+			"  isonomia restore uploads --from-backup 2026-12-24\n" +
+			"  isonomia restore db --at '2026-12-29 14:03:05'",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if together {
 				return nil
@@ -225,13 +237,13 @@ func newRestoreCommand(c *console) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if needsService := node != "" || together || takeOver && from.given(); needsService && len(args) == 0 {
-				return usagef("for example isonomia restore staff@12 --node n3", "--node, --together and a take-over from elsewhere are for one service")
+				return usagef("for example isonomia restore uploads@12 --node n3", "--node, --together, and --take-over from another system or a backup are for one service, and none was named")
 			}
 			if empty && len(args) == 0 {
-				return usagef("name the service", "--empty is for one service")
+				return usagef("name the service", "--empty is for one service, and none was named")
 			}
 			if force && !takeOver {
-				return usagef("add --take-over", "--force is for a take-over")
+				return usagef("add --take-over", "--force is for a take-over, so it needs --take-over")
 			}
 			if err := from.check(cmd); err != nil {
 				return err
@@ -291,15 +303,15 @@ func newRestoreCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &system)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().StringVar(&node, "node", "", "also move the service to this `NODE`")
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue on another node, because the service's node is down")
-	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait for the lease, because the machine is off")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue the service on another node, because its own node is down")
+	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait until the lease has expired; use this only if the failed machine is switched off")
 	from.register(cmd)
 	dryRunFlag(cmd, &dryRun)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
-	cmd.Flags().BoolVar(&together, "together", false, "also restore the other stores of its application, from the same moment")
-	cmd.Flags().BoolVar(&empty, "empty", false, "start without data, because they were lost with a removed node")
+	cmd.Flags().BoolVar(&together, "together", false, "also restore the application's other volumes and databases, to the same moment")
+	cmd.Flags().BoolVar(&empty, "empty", false, "start the service without data, because its data was lost with a removed node")
 	for _, source := range []string{"node", "take-over", "from-system", "from-backup", "at"} {
 		cmd.MarkFlagsMutuallyExclusive("empty", "together", source)
 	}
@@ -390,7 +402,7 @@ func sayRestored(c *console, done api.Restored) {
 			c.sayf("%s continues from snapshot %d (%s); see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
 		}
 		if done.MayRunOn != "" {
-			c.sayf("It may still be running on %s, which cannot be reached. That node stops it when it learns of this, and keeps its data.", oneLine(done.MayRunOn))
+			c.sayf("The service may still be running on %s, which cannot be reached. That node stops the service when it learns of the take-over, and keeps its copy of the data.", oneLine(done.MayRunOn))
 		}
 		return
 	}
@@ -400,10 +412,10 @@ func sayRestored(c *console, done api.Restored) {
 		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))
 	}
 	if done.Omitted != "" {
-		c.sayf("All tables are back, but this could not be built from them: %s. Fix the cause, and build it again.", oneLine(done.Omitted))
+		c.sayf("All tables are back, but the following could not be rebuilt from them: %s. Fix the cause, and rebuild what is missing.", oneLine(done.Omitted))
 	}
 	if done.SetAside != "" {
-		c.sayf("Damaged data, which are in no snapshot, are set aside as %s. They stay until isonomia gc --strays.", oneLine(done.SetAside))
+		c.sayf("Damaged data that is in no snapshot was set aside as %s. It is kept until you run isonomia gc --strays.", oneLine(done.SetAside))
 	}
 }
 
@@ -412,11 +424,11 @@ func parseGeneration(arg string) (service string, generation uint64, err error) 
 	service, text, given := strings.Cut(arg, "@")
 	if given {
 		if generation, err = strconv.ParseUint(text, 10, 64); err != nil || generation == 0 {
-			return "", 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not the number of a snapshot", text), Hint: "Write SERVICE@NUMBER; isonomia snapshots lists them."}
+			return "", 0, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not the number of a snapshot", text), Hint: "Write SERVICE@NUMBER. isonomia snapshots lists the numbers."}
 		}
 	}
 	if service == "" {
-		return "", 0, &api.Error{Code: api.CodeUsage, Message: "which service?", Hint: "Write SERVICE or SERVICE@NUMBER."}
+		return "", 0, &api.Error{Code: api.CodeUsage, Message: "the name of the service is missing", Hint: "Write SERVICE or SERVICE@NUMBER."}
 	}
 	return service, generation, nil
 }

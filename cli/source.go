@@ -26,7 +26,7 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 
 // inputFlags adds those of modelFlags that do not say where the model is.
 func (op *operation) inputFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&op.rebuild, "rebuild", false, "build all packages again, even if nothing changed")
+	cmd.Flags().BoolVar(&op.rebuild, "rebuild", false, "build all images and packages again, even if nothing has changed")
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
@@ -37,14 +37,14 @@ func (op *operation) inputFlags(cmd *cobra.Command) {
 }
 
 func insecureFlag(cmd *cobra.Command, registries *[]string) {
-	cmd.Flags().StringSliceVar(registries, "insecure-registry", nil, "`HOST[:PORT]` of a registry that may get its login over plain HTTP (repeatable)")
+	cmd.Flags().StringSliceVar(registries, "insecure-registry", nil, "`HOST[:PORT]` of a registry to which credentials may be sent over plain HTTP (repeatable)")
 	_ = cmd.RegisterFlagCompletionFunc("insecure-registry", cobra.NoFileCompletions)
 }
 
 // valueFlags adds the flags that set a model's variables.
 func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
-	cmd.Flags().Var(source.ValueFlag{Given: given}, "var", "value for a variable of the model, as `NAME=VALUE` (repeatable)")
-	cmd.Flags().Var(source.ValueFlag{Given: given, File: true}, "var-file", "`FILE` *.vars.hcl with values for variables, and maybe the system's name (repeatable)")
+	cmd.Flags().Var(source.ValueFlag{Given: given}, "var", "set a variable of an HCL model, as `NAME=VALUE` (repeatable)")
+	cmd.Flags().Var(source.ValueFlag{Given: given, File: true}, "var-file", "read variables of an HCL model, and optionally the system's name, from this *.vars.hcl `FILE` (repeatable)")
 	_ = cmd.RegisterFlagCompletionFunc("var", cobra.NoFileCompletions)
 	_ = cmd.MarkFlagFilename("var-file")
 }
@@ -126,7 +126,7 @@ func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOpt
 	if ok || project.Implied != "" {
 		return c.loadCompose(ctx, project, opts)
 	} else if len(project.EnvFiles)+len(project.Profiles) > 0 {
-		return nil, usagef("name the Compose file; a model takes --var and --var-file", "--env-file and --profile are only for a Compose file")
+		return nil, usagef("specify the Compose file; for an HCL model, use --var and --var-file instead", "--env-file and --profile are only for a Compose file")
 	}
 	opts.Getenv = c.getenv
 	m, err := client.Load(ctx, dir, opts)
@@ -148,7 +148,7 @@ func (c *console) implyCompose(dir string) string {
 	}
 	text := compose.ForDockerfile(port)
 	if !c.json {
-		fmt.Fprintf(c.err, "There is only a Dockerfile, so this stands in for compose.yaml. Save it under that name to add HTTPS, volumes or variables.\n\n%s\n", text)
+		fmt.Fprintf(c.err, "There is only a Dockerfile, so the following text is used as compose.yaml. Save the text under that name to add HTTPS, volumes or variables.\n\n%s\n", text)
 	}
 	return text
 }

@@ -22,7 +22,7 @@ func (c *console) stale() (asOf time.Time, stale bool) {
 // nothing returns the sentence for an empty list. A node without a leader cannot be sure of it.
 func (c *console) nothing(sentence string) string {
 	if _, stale := c.stale(); stale {
-		return "This node knows of none, but cannot be sure.\n"
+		return "This node knows of none, but cannot be sure while the cluster has no leader.\n"
 	}
 	return sentence
 }

@@ -19,11 +19,12 @@ func newStatusCommand(c *console) *cobra.Command {
 	var stale, all bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show where services run, and in which phase they are",
-		Long: "Show every service instance of the newest deployment, and older instances until they have stopped. Below them\n" +
-			"are the problems of the system and of the cluster, each cause above its consequences. They do not change the exit code.\n\n" +
-			"The leader confirms the answer, so it includes every accepted change. With --stale the node says what it knows\n" +
-			"itself, and how old that is. This also works when there is no leader.",
+		Short: "Show where services run, their health, and any problems",
+		Long: "Show the status of a system, which is one deployed Compose project or HCL model. The table lists every service instance of\n" +
+			"the newest deployment, and older instances until they have stopped. Below the table are the problems of the system and of\n" +
+			"the cluster, with each cause above its consequences. Problems do not affect the exit code.\n\n" +
+			"The cluster's leader confirms the answer, so the status includes every accepted change. With --stale, the node reports its\n" +
+			"own information instead, and shows how old that information is. --stale also works while the cluster has no leader.",
 		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --all --json | jq .problems\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -33,7 +34,7 @@ func newStatusCommand(c *console) *cobra.Command {
 				return err
 			}
 			if all && cmd.Flags().Changed("system") {
-				return usagef("leave out one of them", "--all and --system contradict each other")
+				return usagef("use only one of the two flags", "--all and --system contradict each other")
 			}
 			if all {
 				return c.showOverview(cmd.Context(), client, stale)
@@ -60,8 +61,8 @@ func newStatusCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &system)
-	cmd.Flags().BoolVar(&all, "all", false, "show all systems")
-	cmd.Flags().BoolVar(&stale, "stale", false, "show what this node knows, without asking the leader")
+	cmd.Flags().BoolVar(&all, "all", false, "show all systems (deployed projects)")
+	cmd.Flags().BoolVar(&stale, "stale", false, "show this node's own information, which may be out of date, without asking the leader")
 	return cmd
 }
 
@@ -85,7 +86,7 @@ func (c *console) withClient(run func(cmd *cobra.Command, client *api.Client, ar
 
 // systemFlag adds --system to a command.
 func systemFlag(cmd *cobra.Command, system *string) {
-	cmd.Flags().StringVar(system, "system", api.DefaultSystem, "`NAME` of the system, if not that of $ISONOMIA_SYSTEM or of the model here")
+	cmd.Flags().StringVar(system, "system", api.DefaultSystem, "`NAME` of the system (the deployed Compose project or HCL model); if omitted, taken from $ISONOMIA_SYSTEM or the current directory")
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)
 }
 

@@ -34,7 +34,7 @@ func commandNames(cmd *cobra.Command) []string {
 func unknownCommand(cmd *cobra.Command, word string) error {
 	hint := didYouMean(word, commandNames(cmd), "see "+cmd.CommandPath()+" --help")
 	if ours, known := composeVerbs[word]; known && !cmd.HasParent() {
-		hint = "here that is: isonomia " + ours
+		hint = "the equivalent command is: isonomia " + ours
 	}
 	return usagef(hint, "unknown command %q for %q", word, cmd.CommandPath())
 }

@@ -30,9 +30,9 @@ func (c *console) sureOfSystem(ctx context.Context, cmd *cobra.Command, client *
 	if len(in) == 0 || len(in) == 1 && in[0] == api.DefaultSystem {
 		return nil
 	}
-	subject := "deployed are"
+	subject := "The deployed systems are"
 	if len(services) > 0 {
 		subject = services[0] + " is part of"
 	}
-	return usagef("name it, for example --system "+in[len(in)-1], "which system is meant? %s", oneLine(subject+" "+strings.Join(in, ", ")))
+	return usagef("specify the system, for example --system "+in[len(in)-1], "which system is meant? %s", oneLine(subject+" "+strings.Join(in, ", ")))
 }

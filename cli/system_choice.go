@@ -118,9 +118,9 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	case known:
 		return c.considerDirectory(cmd, args, here)
 	case effectOf(cmd).onSecret:
-		return usagef("name it with --system", "which system is meant? The model in this directory names one, but cannot be evaluated")
+		return usagef("specify the system with --system", "which system is meant? The model in this directory names a system, but the model cannot be evaluated")
 	}
-	c.note("using system default, because the model in this directory cannot be evaluated; --system names another")
+	c.note("using system default, because the model in this directory cannot be evaluated; to select another system, add --system")
 	return nil
 }
 
@@ -153,9 +153,9 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 	}
 	switch choice {
 	case refuseAsAmbiguous:
-		return usagef("add --system "+here+" or --system default", "which system is meant? The model in this directory is %s, and default is in use too", here)
+		return usagef("add --system "+here+" or --system default", "which system is meant? The project or model in this directory is %s, and the system default is in use too", here)
 	case keepDefault:
-		c.note(fmt.Sprintf("using system default; for that of this directory, add --system %s", here))
+		c.note(fmt.Sprintf("using system default; for the system of this directory, add --system %s", here))
 		return nil
 	}
 	if err := cmd.Flags().Set("system", here); err != nil {
@@ -164,7 +164,7 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 	if choice == askForDirectory && !isSet(cmd, "dry-run") {
 		return c.confirm(cmd.Context(), "That is the system of this directory. Go on?")
 	}
-	c.note("using system " + here + ", that of this directory")
+	c.note("using system " + here + ", the system of this directory")
 	return nil
 }
 

@@ -115,8 +115,8 @@ func restoresTogether(ctx context.Context, client *api.Client, system string, ar
 	}
 	group, err := restoreGroup(ctx, client, system, stores[0], stores[1:])
 	if err == nil && len(group) < max(len(args), 2) {
-		err = &api.Error{Code: api.CodeConflict, Message: "--together is for several stores of one application, and found only " + strings.Join(group.Services(), ", "),
-			Hint: "See isonomia snapshots, or restore each by itself. All nodes must have this release."}
+		err = &api.Error{Code: api.CodeConflict, Message: "--together is for several volumes or databases of one application, but found only " + strings.Join(group.Services(), ", "),
+			Hint: "See isonomia snapshots, or restore each volume or database separately. --together also needs this release on all nodes."}
 	}
 	return restoresOf(system, group), err
 }
@@ -162,13 +162,13 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 		}
 	}
 	if len(stranded) == 0 {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is nothing to take over: no data of system %s are on a node that is down", system),
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is nothing to take over: no data of system %s is on a node that is down", system),
 			Hint: "See isonomia status."}
 	}
 	for _, service := range stranded {
 		req := api.RestoreRequest{System: system, Service: service, TakeOver: true, Force: force}
 		if _, err := client.PlanRestore(ctx, req); api.CodeOf(err) == api.CodeNotFound && len(stranded) > 1 {
-			return nil, withHint(err, "nothing was done. Start its node again. If that machine is gone for good, isonomia remove continues what has a copy")
+			return nil, withHint(err, "nothing was done. Start the failed node again. If that machine is gone for good, isonomia remove restarts the services whose data has a copy elsewhere")
 		} else if err != nil {
 			return nil, err
 		}
@@ -202,7 +202,7 @@ func sayWayBack(c *console, wanted []api.RestoreRequest, done []api.Restored) {
 		}
 		switch {
 		case len(done) == 1:
-			c.sayf("Its previous data are snapshot %d. To bring them back: isonomia restore %s", one.Safety, back[0])
+			c.sayf("The previous data is saved as snapshot %d. To bring it back: isonomia restore %s", one.Safety, back[0])
 		case len(back) == 1:
 			c.sayf("To bring the previous data back: isonomia restore %s", back[0])
 		default:

@@ -16,12 +16,12 @@ func readToken(flag, file string, getenv func(string) string) (string, error) {
 	case file != "":
 		raw, err := textfile.ReadFile(file, textfile.MaxSetting)
 		if err != nil {
-			return "", usagef("write it with: isonomia token create > FILE", "read token: %v", err)
+			return "", usagef("create the token file with: isonomia token create > FILE", "read token: %v", err)
 		}
 		if token := strings.TrimSpace(string(raw)); token != "" {
 			return token, nil
 		}
-		return "", usagef("write it with: isonomia token create > FILE", "token file %q is empty", file)
+		return "", usagef("create the token file with: isonomia token create > FILE", "token file %q is empty", file)
 	}
 	return decodeToken(getenv("ISONOMIA_TOKEN"))
 }

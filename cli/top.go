@@ -36,13 +36,16 @@ func newTopCommand(c *console) *cobra.Command {
 	var since, until string
 	cmd := &cobra.Command{
 		Use:   "top [services|nodes]",
-		Short: "Show what nodes and services use",
-		Long: "Show the processor, memory and disk of each node, and the processor, memory, traffic and restarts of each service\n" +
-			"instance. CPU is in cores. A dash stands for what is not measured. Stalls are the shares of the last minute in which\n" +
-			"a node's work waited. Below follow what else runs, Isonomia included, and the response times of published services.\n\n" +
-			"With --since, show a time within the last week: each node's course with its largest consumer, and the peaks of all\n" +
-			"consumers. A shorter time has finer steps, down to a minute, and so has top nodes.\n\n" +
-			"In a terminal the view is live: c, m, t, r and n change the order, and q ends it. Otherwise it is printed once.",
+		Short: "Show the CPU, memory and disk usage of nodes and services",
+		Long: "Show the CPU, memory and disk usage of each node, and the CPU, memory, network traffic and restarts of each service\n" +
+			"instance. CPU usage is in cores. A dash means that a value is not measured. Stalls are the percentage of the last minute in\n" +
+			"which a node's processes had to wait for the CPU, memory or disk. Further tables show what else is running, including\n" +
+			"Isonomia itself, and the response times of published services.\n\n" +
+			"With --since, the command shows a period within the last week: each node's usage over time with its largest consumer, and\n" +
+			"the peak usage of every consumer. A shorter period is shown in finer steps, down to one minute. isonomia top nodes also uses\n" +
+			"finer steps.\n\n" +
+			"In a terminal, the view updates continuously. The keys c, m, t, r and n change the sort order, and q quits. Without a\n" +
+			"terminal, the tables are printed once.",
 		Example: "  isonomia top\n  isonomia top services --sort memory | head\n  isonomia top --json | jq .nodes\n" +
 			"  isonomia top --since 12h\n  isonomia top nodes --since 02:30 --until 03:30",
 		Args:      between(0, 1),
@@ -52,7 +55,7 @@ func newTopCommand(c *console) *cobra.Command {
 				return usagef("write services or nodes, or nothing for both", "top cannot show %q", view.only)
 			}
 			if !slices.Contains(topOrders, view.order) {
-				return usagef("the orders are "+strings.Join(topOrders, ", "), "top cannot sort by %q", view.order)
+				return usagef("the sort orders are "+strings.Join(topOrders, ", "), "top cannot sort by %q", view.order)
 			}
 			if since != "" || until != "" {
 				return c.showPast(cmd.Context(), client, view, since, until)
@@ -70,11 +73,11 @@ func newTopCommand(c *console) *cobra.Command {
 			return err
 		}),
 	}
-	cmd.Flags().StringVar(&view.system, "system", "", "show only the services of the system with this `NAME`")
-	cmd.Flags().StringVar(&view.order, "sort", topOrders[0], "`ORDER` of the services: "+strings.Join(topOrders, ", "))
-	cmd.Flags().BoolVar(&once, "once", false, "print once, also in a terminal")
-	cmd.Flags().StringVar(&since, "since", "", "show the past from this `TIME`: RFC 3339, a time of day, or how long ago, for example 12h or 7d")
-	cmd.Flags().StringVar(&until, "until", "", "show the past up to this `TIME`; without --since, the hour before it")
+	cmd.Flags().StringVar(&view.system, "system", "", "show only the services of the system (deployed project) with this `NAME`")
+	cmd.Flags().StringVar(&view.order, "sort", topOrders[0], "sort `ORDER` of the services: "+strings.Join(topOrders, ", "))
+	cmd.Flags().BoolVar(&once, "once", false, "print the tables once, even in a terminal")
+	cmd.Flags().StringVar(&since, "since", "", "show past usage from this `TIME`: an RFC 3339 time, a time of day, or a duration such as 12h or 7d")
+	cmd.Flags().StringVar(&until, "until", "", "show past usage up to this `TIME`; without --since, the hour before that time is shown")
 	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topOrders, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }

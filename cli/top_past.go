@@ -61,15 +61,15 @@ func (v pastView) minute(at time.Time) string {
 }
 
 func (v pastView) render() string {
-	title := fmt.Sprintf("%s to %s\nCPU is the mean; MEMORY, STALLS and LARGEST are of the worst minute.\n",
+	title := fmt.Sprintf("%s to %s\nCPU is the mean; MEMORY, STALLS and LARGEST are from the worst minute.\n",
 		v.Since.Local().Format(dayAndMinute), v.Until.Local().Format(dayAndMinute+" MST"))
 	var tables []string
 	for _, n := range v.Nodes {
 		switch {
 		case n.Missing != "":
-			title += v.p.yellow(oneLine("the samples of "+n.Node+" are missing: "+n.Missing)) + "\n"
+			title += v.p.yellow(oneLine("the usage samples of "+n.Node+" are missing: "+n.Missing)) + "\n"
 		case len(n.Periods) == 0:
-			title += oneLine(n.Node+" has no samples of this time") + "\n"
+			title += oneLine(n.Node+" has no samples of this time period") + "\n"
 		case v.only != topServices:
 			tables = append(tables, v.renderPeriods(n))
 		}

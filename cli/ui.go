@@ -24,10 +24,11 @@ func newUICommand(c *console) *cobra.Command {
 	var open bool
 	cmd := &cobra.Command{
 		Use:   "ui",
-		Short: "Serve the dashboard on this machine, and print its URL",
-		Long: "Serve the dashboard on 127.0.0.1 until Ctrl-C, and print its URL. It works on a node, and on a machine that has logged in.\n" +
-			"Whoever has the URL and reaches that port acts with your name and rights.\n\n" +
-			"To see it from another machine, forward any local port: ssh -L 7879:127.0.0.1:7879 HOST",
+		Short: "Serve the web dashboard on this machine, and print its URL",
+		Long: "Serve the web dashboard on 127.0.0.1 until you press Ctrl-C, and print its URL. The command works on a node, and on any\n" +
+			"computer that is logged in to a cluster. Anybody who has the URL and can reach the port acts under your name and with your\n" +
+			"permissions.\n\n" +
+			"To open the dashboard from another computer, forward any local port to it, for example: ssh -L 7879:127.0.0.1:7879 HOST",
 		Example: "  isonomia ui --open\n  isonomia ui --port 9000 --json",
 		Args:    noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
@@ -44,7 +45,7 @@ func newUICommand(c *console) *cobra.Command {
 			return c.serveUI(cmd.Context(), local, client, open)
 		}),
 	}
-	cmd.Flags().IntVar(&port, "port", uiPort, "TCP `PORT`; 0 is any free one, which is also used if the default is taken")
+	cmd.Flags().IntVar(&port, "port", uiPort, "TCP `PORT`; 0 selects any free port, as does the default if that port is in use")
 	cmd.Flags().BoolVar(&open, "open", false, "open the dashboard in a browser")
 	return cmd
 }
@@ -55,7 +56,7 @@ func listenForUI(port int, chosen bool) (*web.Local, error) {
 		return web.ListenLocal(0)
 	}
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, Message: err.Error(), Hint: "Choose another --port, or 0 for any free one."}
+		return nil, &api.Error{Code: api.CodeFailed, Message: err.Error(), Hint: "Choose another --port, or 0 for any free port."}
 	}
 	return local, nil
 }
@@ -63,7 +64,7 @@ func listenForUI(port int, chosen bool) (*web.Local, error) {
 func (c *console) serveUI(ctx context.Context, local *web.Local, client *api.Client, open bool) error {
 	if !c.json {
 		fmt.Fprintln(c.out, local.URL())
-		fmt.Fprintln(c.err, "The dashboard runs until Ctrl-C. Keep the URL private: it carries your rights.")
+		fmt.Fprintln(c.err, "The dashboard runs until you press Ctrl-C. Keep the URL private: anybody who has it can act with your permissions.")
 	} else if err := c.printLine(map[string]string{"url": local.URL()}); err != nil {
 		return err
 	}

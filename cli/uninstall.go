@@ -24,18 +24,19 @@ func newNodeUninstallCommand(c *console) *cobra.Command {
 	u := &uninstallation{console: c}
 	cmd := &cobra.Command{
 		Use:   "uninstall NODE | USER@HOST",
-		Short: "Take Isonomia off a machine, and keep its data",
-		Long: "Take a node out of the cluster, as isonomia leave does. Then stop all that Isonomia runs there, and remove the program and\n" +
-			"its unit, over ssh. On the last node, the services stop instead of moving; isonomia node add brings them back.\n\n" +
-			"The data directory and the settings stay, unless you add --delete-data. You see first what would happen.",
+		Short: "Uninstall Isonomia from a machine, and keep its data",
+		Long: "Take a node out of the cluster, as isonomia leave does. Then connect over ssh, stop everything that Isonomia runs on the\n" +
+			"machine, and remove the program and its systemd unit. The command first shows what would happen.\n\n" +
+			"On the last node of a cluster, the services stop instead of moving to another node. isonomia node add starts them again.\n\n" +
+			"The data directory and the settings stay on the machine, unless you add --delete-data.",
 		Example: "  isonomia node uninstall n3\n  isonomia node uninstall --delete-data root@10.0.0.1",
 		Args:    exactlyOne,
 		RunE:    func(cmd *cobra.Command, args []string) error { return u.run(cmd.Context(), args) },
 	}
 	u.ssh.register(cmd)
 	cmd.ValidArgsFunction = completeNodes(c)
-	cmd.Flags().BoolVar(&u.opts.DeleteData, "delete-data", false, "also delete the data of its services, its snapshots, its key and its settings")
-	cmd.Flags().BoolVarP(&u.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&u.opts.DeleteData, "delete-data", false, "also delete the node's service data, snapshots, key and settings")
+	cmd.Flags().BoolVarP(&u.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -63,18 +64,18 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 			return err
 		}
 		u.showPlans(u.plans)
-		u.sayf("%s is drained, and leaves the cluster.", node)
+		u.sayf("%s will be drained, and then leaves the cluster.", node)
 	}
 	if r.Last {
 		u.sayf("%s is the last node: all services stop, and so do backups and alerts.", node)
 	}
 	question := fmt.Sprintf("Uninstall Isonomia from %s?", node)
 	if u.opts.DeleteData {
-		u.sayf("All in %s is deleted for ever, with the data of services and their snapshots. Backups on remotes stay.", dir)
+		u.sayf("Everything in %s is deleted permanently, including the data of services and their snapshots. Backups on remotes stay.", dir)
 		u.sayWhatGoes(ctx, r)
 		question = fmt.Sprintf("Uninstall Isonomia from %s, and delete its data?", node)
 	} else {
-		u.sayf("Its data stay in %s.", dir)
+		u.sayf("The node's data stays in %s.", dir)
 	}
 	if u.yes || u.ssh.dryRun {
 		return nil
@@ -86,7 +87,7 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
 	copies, known := u.copiesInCluster(ctx, r)
 	if !known {
-		u.sayf("No cluster can tell whether those data are anywhere else.")
+		u.sayf("No cluster can tell whether a copy of this data exists anywhere else.")
 		return
 	}
 	goes := func(x api.DataCopy) bool { return x.Node == r.Node && x.Only && (r.Last || x.Kind == api.CopyOld) }

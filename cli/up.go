@@ -22,14 +22,20 @@ func newUpCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up [SERVICE...]",
 		Short: "Deploy a Compose project, as docker compose up does",
-		Long: "Deploy the Compose project in the current directory, or only the named services and what they need. The command shows the\n" +
-			"plan, asks if it has a terminal, and waits until the services are healthy. It does not show their output: isonomia logs does.\n\n" +
-			"This is isonomia deploy with Docker's defaults. A service keeps its deployed image until its image changes in the file, or you\n" +
-			"use isonomia pull, --pull always or --build. Stopped services start, and services that the file no longer has keep running.\n\n" +
-			"If an update fails, everything goes back to what ran before, and the exit code is 4. If nothing ran before, the other\n" +
-			"services keep running, and the exit code is 1.\n\n" +
-			"Outside the project's directory, --system deploys the Compose files and variables that the cluster keeps.",
-		Example:           "  isonomia up\n  isonomia up --build web\n  isonomia pull && isonomia up -d\n  isonomia up --system shop --pull always   # without a checkout",
+		Long: "Deploy the Compose project in the current directory, or only the named services and their dependencies. The command shows a\n" +
+			"plan of the changes, asks for confirmation if it runs in a terminal, and waits until the services are healthy. It does not\n" +
+			"show the output of the services; use isonomia logs for that.\n\n" +
+			"A service keeps its deployed image until you change the image in the Compose file, or use isonomia pull, --pull always or\n" +
+			"--build. Stopped services are started. Services that you have removed from the Compose file keep running, unless you give\n" +
+			"--remove-orphans. Apart from these defaults, which follow Docker Compose, the command is the same as isonomia deploy.\n\n" +
+			"If an update fails, the whole project is rolled back to what ran before, and the exit code is 4. If a service fails in the\n" +
+			"first deployment, the other services keep running, and the exit code is 1.\n\n" +
+			"Outside the project's directory, --system NAME deploys the Compose files and variables that the cluster has stored for that\n" +
+			"project.",
+		Example: "  isonomia up\n" +
+			"  isonomia up --build web\n" +
+			"  isonomia pull && isonomia up -d\n" +
+			"  isonomia up --system shop --pull always   # outside the project's directory",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.options.services = args
@@ -45,7 +51,7 @@ func newUpCommand(c *console) *cobra.Command {
 	c.dockerFlags(cmd)
 	dryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().BoolP("detach", "d", false, "has no effect: the services always run in the background")
-	cmd.Flags().UintVar(&waitSeconds, "wait-timeout", 0, "stop waiting after this many `SECONDS`; the deployment goes on")
+	cmd.Flags().UintVar(&waitSeconds, "wait-timeout", 0, "stop waiting after this many `SECONDS`; the deployment continues")
 	c.stopTimeoutFlag(cmd)
 	acceptFlags(cmd, "wait", "quiet-pull", "quiet-build", "no-color")
 	return cmd
@@ -66,7 +72,7 @@ func (op *operation) checkNoDataAtStake() error {
 	default:
 		return nil
 	}
-	return usagef("add --yes to go ahead without being asked", "%s, and there is no terminal to ask on", what)
+	return usagef("add --yes to go ahead without being asked for confirmation", "%s, and there is no terminal to ask on", what)
 }
 
 // dependentsIn returns, for each service of a model, the services that wait for it to start.
@@ -134,7 +140,7 @@ func (op *operation) keptRunning(last api.WatchEvent, err error) error {
 		fmt.Fprint(op.talk(), renderURLs(last.Status, op.paint()))
 	}
 	if e, ok := errors.AsType[*api.Error](err); ok && strings.HasPrefix(e.Message, deployKind+" is stuck") {
-		e.Message = fmt.Sprintf("a service has failed, and is tried again: %s", last.Why)
+		e.Message = fmt.Sprintf("a service has failed, and is tried again automatically: %s", last.Why)
 		e.Hint += ". Correct the project and run this command again, or stop everything with isonomia down"
 	}
 	return err

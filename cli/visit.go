@@ -96,6 +96,6 @@ func knock(ctx context.Context, place, address string) string {
 		return ""
 	}
 	_, port, _ := net.SplitHostPort(address)
-	return fmt.Sprintf("%s does not answer this machine (%v). Unlike Docker, Isonomia goes around no firewall: open the port at your provider, and on the node, as with: %s",
+	return fmt.Sprintf("%s does not answer this machine (%v). Unlike Docker, Isonomia does not bypass firewalls. Open the port in your provider's firewall, and on the node, for example with: %s",
 		place, failed.Err, health.OpenPortCommand(health.UsualFirewall, port+"/tcp"))
 }

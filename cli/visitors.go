@@ -31,7 +31,7 @@ func (w *watcher) showVisitors(ctx context.Context) {
 		w.sayf("%s", w.paint().yellow(oneLine(line)))
 	}
 	if len(lines) > 0 {
-		w.sayf("To see how it goes on: isonomia ingress")
+		w.sayf("To check the progress: isonomia ingress")
 	}
 }
 
@@ -56,10 +56,10 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 			}
 			why, meanwhile := cmp.Or(c.Failure, c.DNS), ""
 			if final = final && why != ""; slices.Contains(in.Plain, c.Host) {
-				meanwhile = " Until then its visitors stay on plain HTTP."
+				meanwhile = " Until then, its visitors stay on plain HTTP."
 			}
 			lines = append(lines, fmt.Sprintf("There is no valid certificate yet for %s: %s.%s",
-				c.Host, strings.TrimSuffix(cmp.Or(why, "it is being obtained"), "."), meanwhile))
+				c.Host, strings.TrimSuffix(cmp.Or(why, "the certificate is being obtained"), "."), meanwhile))
 		}
 	}
 	if len(lines) > most+1 {
@@ -75,12 +75,12 @@ func pendingWays(in api.Ingress) (lines []string) {
 	}
 	for _, a := range in.Floating {
 		if a.Node == "" {
-			lines = append(lines, fmt.Sprintf("The floating address %s is on no node yet.", a.Address))
+			lines = append(lines, fmt.Sprintf("The floating address %s is on no node yet, so clients cannot reach it.", a.Address))
 		}
 	}
 	for _, host := range in.Records {
 		if len(host.Records) == 0 {
-			lines = append(lines, fmt.Sprintf("%s has no DNS records yet: it gets them once a node can serve it.", host.Host))
+			lines = append(lines, fmt.Sprintf("%s has no DNS records yet. The cluster creates the records once a node can serve the host.", host.Host))
 		}
 	}
 	return lines

@@ -30,8 +30,8 @@ type importFlags struct {
 }
 
 func (f *importFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: a volume that is not deployed begins with a directory, a tar archive or docker:NAME (repeatable)")
-	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "the volumes of a Compose file that are not deployed begin with the data that Docker has for them here")
+	cmd.Flags().StringArrayVar(&f.given, "import", nil, "`VOLUME=SOURCE`: fill a volume that is not deployed yet from a directory, a tar archive or the Docker volume docker:NAME (repeatable)")
+	cmd.Flags().BoolVar(&f.fromDocker, "from-docker", false, "fill the project's volumes that are not deployed yet with the data of the matching Docker volumes on this machine")
 	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
 }
 
@@ -50,7 +50,7 @@ func (f *importFlags) sources(m *config.Model, labels label.Set) (map[string]str
 			volume = labels.Find(volume)
 		}
 		if source == "" || all[volume] != "" || !slices.Contains(volumes, volume) {
-			return nil, usagef("the volumes are: "+cmp.Or(strings.Join(volumes, ", "), "none"), "--import %q: write VOLUME=SOURCE, once for a volume", arg)
+			return nil, usagef("the volumes are: "+cmp.Or(strings.Join(volumes, ", "), "none"), "--import %q: write VOLUME=SOURCE, and give each volume only once", arg)
 		}
 		all[volume] = source
 	}
@@ -74,7 +74,7 @@ func (v volumeImport) inDocker(ctx context.Context, name string) volumeImport {
 func (op *operation) importData(ctx context.Context, m *config.Model) error {
 	if op.imports.fromDocker && op.compose.model != nil {
 		for _, volume := range op.compose.model.Anonymous {
-			op.notes = append(op.notes, volume+" is an anonymous volume, which is not imported. To bring its data, mount a named volume there, and use --import")
+			op.notes = append(op.notes, volume+" is an anonymous volume, which is not imported. To import its data, mount a named volume at that path, and use --import")
 		}
 	}
 	all, err := op.chooseImports(ctx, m)
@@ -114,7 +114,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 	given, err := op.imports.sources(m, label.Set{Services: op.req.Labels})
 	data := cmp.Or(op.compose.model, &compose.Model{}).Data
 	if op.imports.fromDocker && (op.compose.project == nil || !op.compose.project.Imports) {
-		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release")
+		return nil, usagef("for a project that an earlier release has deployed, add --retranslate", "--from-docker needs a Compose file, and nodes of this release of Isonomia")
 	}
 	if err != nil || len(given)+len(data) == 0 {
 		return nil, err
@@ -130,7 +130,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 		v, standing := volumeImport{Data: data[name], service: name, holder: m.VolumeHolder(name)}, plan.Standing(has.Standings[name])
 		asked := given[name] != "" || op.imports.fromDocker && v.Docker+v.Dir != ""
 		if standing == plan.VolumeDeployed && asked {
-			found, op.notes = true, append(op.notes, name+" is deployed, and keeps its data. To import anew, undeploy it first")
+			found, op.notes = true, append(op.notes, name+" is deployed, and keeps its data. To import data into it again, undeploy it first")
 		}
 		if standing == plan.VolumeDeployed || standing == plan.VolumeKept && !asked {
 			continue
@@ -140,7 +140,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 			return nil, v.explain(fs.ErrNotExist)
 		case v.Dir == "" && asked:
 			absent = append(absent, v.Docker)
-			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not here", name, v.Shown))
+			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not on this machine", name, v.Shown))
 		case v.Dir == "":
 		case asked || v.External || v.Docker == "":
 			if standing == plan.VolumeKept {
@@ -155,8 +155,8 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 		chosen = append(chosen, offered...)
 	}
 	if len(absent) > 0 && !found {
-		return nil, usagef("run this as root where Docker has run the project, under the same project name; or use --import VOLUME=docker:NAME",
-			"--from-docker: Docker has no volume %s here", strings.Join(absent, " or "))
+		return nil, usagef("run this command as root on the machine where Docker ran the project, with the same project name; or use --import VOLUME=docker:NAME",
+			"--from-docker: Docker has no volume %s on this machine", strings.Join(absent, " or "))
 	}
 	return chosen, nil
 }
@@ -178,12 +178,12 @@ func (op *operation) acceptsOffer(ctx context.Context, offered []volumeImport) b
 	for _, v := range offered {
 		names = append(names, v.Docker)
 	}
-	offer := "Docker has data of this project here, in " + strings.Join(names, ", ")
+	offer := "Docker has data of this project on this machine, in " + strings.Join(names, ", ")
 	if op.yes || op.dryRun || op.cannotAsk() {
-		op.notes = append(op.notes, offer+". Without --from-docker they are not copied")
+		op.notes = append(op.notes, offer+". Without --from-docker, that data is not copied")
 		return false
 	}
-	return op.confirm(ctx, offer+". Begin with a copy of them?") == nil
+	return op.confirm(ctx, offer+". Start with a copy of that data?") == nil
 }
 
 func (op *operation) surveyImport(ctx context.Context, v *volumeImport) (err error) {
@@ -204,9 +204,9 @@ func (op *operation) surveyImport(ctx context.Context, v *volumeImport) (err err
 	if v.survey, err = source.Survey(ctx); err != nil || v.survey.Bytes > 0 || v.Docker == "" {
 		return err
 	}
-	const elsewhere = "Its data may be on a file system that Docker mounts only for a container, or in an anonymous volume below it"
+	const elsewhere = "The volume's data may be on a file system that Docker mounts only for a container, or in an anonymous volume that is mounted below it"
 	if v.External {
-		return &api.Error{Code: api.CodeConflict, Message: "it is empty", Hint: fmt.Sprintf("%s. Name their directory, or an empty one: --import %s=PATH.", elsewhere, v.service)}
+		return &api.Error{Code: api.CodeConflict, Message: "the volume is empty", Hint: fmt.Sprintf("%s. Specify the directory that contains the data, or an empty directory: --import %s=PATH.", elsewhere, v.service)}
 	}
 	op.notes = append(op.notes, v.Shown+" is empty. "+elsewhere)
 	return nil
@@ -219,14 +219,14 @@ func (v volumeImport) explain(err error) error {
 		return err
 	case errors.As(err, &e):
 	case errors.Is(err, intake.ErrInUse):
-		e.Code, e.Hint = api.CodeConflict, "Stop what uses it, as with docker compose stop, and deploy again."
+		e.Code, e.Hint = api.CodeConflict, "Stop the containers or programs that use the data, for example with docker compose stop, and deploy again."
 	case errors.Is(err, intake.ErrOwner):
-		e.Hint = "If rootless containers wrote it, run this command under rootlesskit or podman unshare."
+		e.Hint = "If rootless containers wrote the data, run this command under rootlesskit or podman unshare."
 	case errors.Is(err, fs.ErrPermission):
-		e.Hint = "Run this one deploy as root."
+		e.Hint = "Run this one deployment as root, so that the data can be read."
 	case errors.Is(err, fs.ErrNotExist):
 		e.Code, e.Message = api.CodeNotFound, "it is not on this machine"
-		e.Hint = fmt.Sprintf("Deploy as root where it is, or name a directory or a tar archive: --import %s=PATH.", v.service)
+		e.Hint = fmt.Sprintf("Deploy as root on the machine that has the data, or specify a directory or a tar archive: --import %s=PATH.", v.service)
 	}
 	return &api.Error{Code: e.Code, Message: fmt.Sprintf("import %s: %s", v.Shown, e.Message), Hint: e.Hint}
 }

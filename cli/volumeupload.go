@@ -33,7 +33,7 @@ func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, er
 		at, err := op.client.BeginImport(ctx, req)
 		if at.Received > furthest {
 			tries, furthest = 1, at.Received
-			show.Line("Going on after the " + byteSize(at.Received) + " that the node has.")
+			show.Line("Resuming the upload after the " + byteSize(at.Received) + " that the node has already received.")
 		}
 		if err == nil && at.Snapshot == "" {
 			read.Store(0)
