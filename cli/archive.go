@@ -202,11 +202,11 @@ func newCheckCommand(c *console) *cobra.Command {
 				c.sayf("%s", tally)
 			}
 			if bad > 0 {
-				hint := "The damaged data was repaired, or is no longer needed. Check the disk on which the damage occurred."
+				hint := "The damaged data is repaired, or is no longer needed. Check the disk on which the damage occurred."
 				if lost > 0 {
 					hint = "No node has an intact copy of the lost packages or snapshots. Services keep running. Take new snapshots: isonomia snapshot --system SYSTEM SERVICE."
 				} else if unusable > 0 {
-					hint = "A snapshot that cannot be restored does not protect your data. Fix the cause, then take a new snapshot: isonomia snapshot --system SYSTEM SERVICE."
+					hint = "A snapshot that cannot be restored is no backup of your data. Fix the cause, then take a new snapshot: isonomia snapshot --system SYSTEM SERVICE."
 				} else if len(unread) > 0 {
 					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run the check again."
 				}

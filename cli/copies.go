@@ -101,7 +101,7 @@ func onlyThere(lost []api.DataCopy, now time.Time) (lines []string) {
 		} else if n > 1 {
 			names = append(names, fmt.Sprintf("%d snapshots (%s to %s old)", n, ago(now, history[0].At), ago(now, history[n-1].At)))
 		}
-		lines = append(lines, oneLine(fmt.Sprintf("only %s has, of %s in system %s: %s", first.Node, first.Service, first.System, strings.Join(names, ", "))))
+		lines = append(lines, oneLine(fmt.Sprintf("only %s has these copies of %s in system %s: %s", first.Node, first.Service, first.System, strings.Join(names, ", "))))
 	}
 	return lines
 }

@@ -324,7 +324,7 @@ func (d *devCluster) follow(ctx context.Context) error {
 			return ctx.Err()
 		case <-gone:
 			timer.Stop()
-			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeFailed, Message: "all nodes of the test cluster have ended"}))
+			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeFailed, Message: "all nodes have ended, so the test cluster is no longer running"}))
 		case <-timer.C:
 		}
 	}

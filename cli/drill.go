@@ -133,7 +133,7 @@ func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.
 	case c.json:
 		return c.printJSON(accepted)
 	case req.Exempt+req.Watch != "":
-		c.sayf("The tables of %s that may shrink: %s.", oneLine(req.Service), cmp.Or(oneLine(accepted.Exempt), "none"))
+		c.sayf("The tables of %s that may shrink without failing a restore drill: %s.", oneLine(req.Service), cmp.Or(oneLine(accepted.Exempt), "none"))
 	case accepted.Shrink == "":
 		c.sayf("No drill has found that the data of %s has shrunk.", oneLine(req.Service))
 	default:

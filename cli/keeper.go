@@ -52,9 +52,9 @@ func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes [
 	}
 	done, err := inOrder(ctx, client, api.StepUpgradeKeeper, requests, func(result api.KeeperUpgrade) {
 		if result.Replaced {
-			c.sayf("%s has a new keeper, and its services run again.", oneLine(result.Node))
+			c.sayf("%s has a new keeper process, and its services run again.", oneLine(result.Node))
 		} else {
-			c.sayf("%s needs no new keeper.", oneLine(result.Node))
+			c.sayf("%s needs no new keeper process.", oneLine(result.Node))
 		}
 	})
 	if err != nil {

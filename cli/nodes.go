@@ -139,7 +139,7 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 	case d.undo:
 		d.sayf("Instances may be placed on %s again. Instances that were moved away stay on their new nodes.", oneLine(node))
 	case d.noWait:
-		d.sayf("%s is drained from now on.", oneLine(node))
+		d.sayf("%s is drained from now on: its services move to other nodes in the background.", oneLine(node))
 	case len(d.staying) > 0:
 		d.sayf("No instance is left on %s, but %s.", oneLine(node), oneLine(strings.Join(d.staying, "; ")))
 	default:

@@ -58,7 +58,7 @@ func renderReceivers(receivers []api.Receiver, now time.Time, p painter, width i
 		case r.Failure != "":
 			note = "failing for " + ago(now, r.FailingSince) + ": " + r.Failure
 		case r.Stopped:
-			note = "not called, because of problems"
+			note = "not called while there are problems"
 		}
 		rows = append(rows, []string{r.Name, r.Kind, r.Severity, cmp.Or(strings.Join(r.Systems, ", "), "all"), note})
 	}

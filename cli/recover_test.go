@@ -18,13 +18,13 @@ func TestRenderRecovery(t *testing.T) {
 		Newest: []api.Newest{{System: "default", Generation: 12, At: time.Unix(0, 0)}},
 	}, painter{}, 0)
 	want := `NODE  ROLE   LOG ENDS AT   COMMITTED
-n4    voter  1234, term 7  1230       the cluster goes on from this
+n4    voter  1234, term 7  1230       the cluster continues from this log
 n5    voter  1200, term 7  1200
 n6           no log        1199
-3 of 5 voters are not there, or have no log any more: n1, n2, n3. Changes after log entry 1234 that only they know will be lost.
+3 of 5 voters do not answer, or have no raft log any more: n1, n2, n3. Changes after log entry 1234 that only those voters have stored will be lost.
 The newest known deployment of default is generation 12, made at 1970-01-01T00:00:00Z.
-Members that do not answer: n1, n2, n3. They count as down, and are members still.
-If the missing voters are in fact alive and form their own cluster, exclusive services run on both sides until the two reconnect. Changes made on the other side are then lost.
+Members that do not answer: n1, n2, n3. These nodes are treated as down, and remain members of the cluster.
+If the missing voters are in fact alive and form their own cluster, exclusive services (which must never run twice) run on both sides until the two sides reconnect. Changes made on the other side are then lost.
 `
 	if b.String() != want {
 		t.Errorf("got:\n%swant:\n%s", b.String(), want)

@@ -64,7 +64,7 @@ func TestFailuresOfARecoveryNameEachCauseOnce(t *testing.T) {
 	got := remaining(sys, api.Status{System: "shop", Instances: []api.Instance{{Service: "mended"}}, Problems: []api.Problem{
 		{Severity: api.SeverityCritical, System: "shop", Service: "pg", Message: "pg waits"},
 		{Severity: api.SeverityCritical, System: "shop", Service: "mail", Message: "mail is out", Cause: &failed}, failed}})
-	if want := "shop/db has no node: install it|shop/app has no node|shop/pg has no node|shop: mail has failed"; strings.Join(got, "|") != want {
+	if want := "shop/db has no node to run on: install it|shop/app has no node to run on|shop/pg has no node to run on|shop: mail has failed"; strings.Join(got, "|") != want {
 		t.Errorf("%q", got)
 	}
 }

@@ -55,7 +55,7 @@ func (f *remoteFlags) register(cmd *cobra.Command) {
 // request completes the request, with the login for url unless that is "".
 func (f *remoteFlags) request(ctx context.Context, c *console, name, url string) (api.RemoteRequest, error) {
 	if !state.ValidName(name) { // it may be a URL with a password, and requests are audited
-		return f.req, usagef("Use lower-case letters, digits and hyphens.", "the first argument cannot be the name of a remote")
+		return f.req, usagef("In the name of a remote, use only lower-case letters, digits and hyphens.", "the first argument cannot be the name of a remote")
 	}
 	if err := f.key.read(); err != nil {
 		return f.req, err

@@ -68,7 +68,7 @@ func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
 	snapshot := fmt.Sprintf("%s@%d", oneLine(req.Service), found.Generation)
 	switch {
 	case len(found.Losses) == 0 && (found.Generation == 0 || req.Dismiss):
-		c.sayf("No take-over has left writes of %s behind.", oneLine(req.Service))
+		c.sayf("No take-over has left writes of %s behind on a failed node.", oneLine(req.Service))
 	case req.Dismiss:
 		c.sayf("The report of lost writes is dismissed. Nothing was deleted.")
 		return

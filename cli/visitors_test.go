@@ -17,8 +17,8 @@ func TestVisitorWarnings(t *testing.T) {
 		final bool
 	}{
 		{api.Ingress{Certificates: []api.Certificate{{NotAfter: now.Add(time.Hour)}}, Nodes: []api.IngressNode{{Fault: "its agent is away"}}}, "", true},
-		{api.Ingress{Certificates: []api.Certificate{{Host: hosts[0]}}}, "for shop.test: it is being obtained.", false},
-		{api.Ingress{Certificates: []api.Certificate{{Host: hosts[0], Failure: "the CA is away"}}, Plain: hosts}, "the CA is away. Until then its visitors stay on plain HTTP", true},
+		{api.Ingress{Certificates: []api.Certificate{{Host: hosts[0]}}}, "for shop.test: the certificate is being obtained.", false},
+		{api.Ingress{Certificates: []api.Certificate{{Host: hosts[0], Failure: "the CA is away"}}, Plain: hosts}, "the CA is away. Until then, its visitors stay on plain HTTP", true},
 		{api.Ingress{Hosts: hosts, Nodes: []api.IngressNode{{Name: "n1", Fault: "port 80", Unbound: true}}}, "at n1: port 80", false},
 	} {
 		lines, final := visitorWarnings([]api.Ingress{c.in}, now)
