@@ -21,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// guideLab is three bare machines, with stand-ins for the internet: Debian's mirror, a bucket, DNS and a CA.
+// guideLab is some bare machines, with stand-ins for the internet: Debian's mirror, a bucket, DNS and a CA.
 type guideLab struct {
 	*sshLab
 	host    string
@@ -35,11 +35,11 @@ const likeAMachine = `mkdir -m 700 /run/whole; cd /run/whole; mkdir proc sys; mo
 : >/etc/ssh/banner; : >/root/.bashrc; echo "export COMPOSE_PROGRESS=plain PS1='"'` + guidePrompt + `'"'" >/root/.profile
 `
 
-func newGuideLab(t *testing.T, host string) *guideLab {
-	needs(t, "/usr/sbin/runc", postgresPrograms, "/usr/lib/python3*/ensurepip")
+func newGuideLab(t *testing.T, host string, machines int) *guideLab {
+	needs(t, "/usr/sbin/runc", postgresPrograms)
 	t.Setenv(RaceEnv, "0") // under the detector, packing takes many minutes
 	t.Setenv("SYSTEMD_NSPAWN_API_VFS_WRITABLE", "network")
-	l := &guideLab{sshLab: newSSHLab(t, 3), host: host}
+	l := &guideLab{sshLab: newSSHLab(t, machines), host: host}
 	mirror, err := os.ReadFile("testdata/mirror.sh")
 	l.check(err)
 	for _, name := range l.names {

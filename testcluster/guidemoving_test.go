@@ -21,7 +21,7 @@ import (
 //soak:guides
 func TestMovingIn(t *testing.T) {
 	soak.Only(t)
-	followMovingIn(newGuideLab(t, "album.example.org").read("docs/start/MOVING-IN.md"))
+	followMovingIn(newGuideLab(t, "album.example.org", 3).read("docs/start/MOVING-IN.md"))
 }
 
 func followMovingIn(r *guideReader) {
@@ -69,23 +69,38 @@ func followMovingIn(r *guideReader) {
 
 // runUnderDocker starts the album on m1. Only the names of its images differ from the page.
 func (l *guideLab) runUnderDocker(project string) {
-	needs(l.t, "/usr/sbin/dockerd", "/bin/busybox")
-	plugin, err := exec.LookPath("docker-compose")
-	if err != nil {
-		testkit.Missing(l.t, "%v (make soak-guides)", err)
-	}
-	l.check(copyProgram(plugin, l.dir+"/m1/root/root/.docker/cli-plugins/docker-compose"))
+	registry := l.serveRegistry()
+	l.startDocker("m1", registry)
+	project = imagesAt(registry).Replace(project)
+	l.on("m1", "mkdir -p /srv/album; cd /srv/album; echo DB_PASSWORD=hush-hush >.env; printf %s "+shellword.Quote(project)+" >compose.yaml; docker compose up -d")
+	l.await("m1", `docker exec album-web-1 sh -c 'psql $DATABASE_URL -c "CREATE TABLE uploads (name text PRIMARY KEY)"'`)
+}
+
+// serveRegistry returns the address of a registry with the album's images. registry.sh describes the optional argument.
+func (l *guideLab) serveRegistry(newerPostgreSQL ...string) string {
+	needs(l.t, "/bin/busybox")
 	dir := l.t.TempDir()
-	runHere(l.t, "testdata/outside/registry.sh", dir)
+	runHere(l.t, "testdata/outside/registry.sh", append([]string{dir}, newerPostgreSQL...)...)
 	files := http.FileServerFS(os.DirFS(dir))
-	registry := l.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return l.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/manifests/") {
 			w.Header().Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
 		}
 		files.ServeHTTP(w, r)
 	}))
-	project = strings.NewReplacer("image: registry.example.org", "image: "+registry, "image: ", "image: "+registry+"/").Replace(project)
-	l.on("m1", "dpkg -i /var/mirror/runc.deb; systemd-run --unit dockerd -p Type=notify -p Delegate=yes dockerd --insecure-registry "+registry)
-	l.on("m1", "mkdir -p /srv/album; cd /srv/album; echo DB_PASSWORD=hush-hush >.env; printf %s "+shellword.Quote(project)+" >compose.yaml; docker compose up -d")
-	l.await("m1", `docker exec album-web-1 sh -c 'psql $DATABASE_URL -c "CREATE TABLE uploads (name text PRIMARY KEY)"'`)
+}
+
+// imagesAt makes a Compose file take its images from a registry.
+func imagesAt(registry string) *strings.Replacer {
+	return strings.NewReplacer("image: registry.example.org", "image: "+registry, "image: ", "image: "+registry+"/")
+}
+
+func (l *guideLab) startDocker(machine, registry string) {
+	needs(l.t, "/usr/sbin/dockerd")
+	plugin, err := exec.LookPath("docker-compose")
+	if err != nil {
+		testkit.Missing(l.t, "%v (make soak-guides)", err)
+	}
+	l.check(copyProgram(plugin, l.dir+"/"+machine+"/root/root/.docker/cli-plugins/docker-compose"))
+	l.on(machine, "dpkg -i /var/mirror/runc.deb; systemd-run --unit dockerd -p Type=notify -p Delegate=yes dockerd --insecure-registry "+registry)
 }

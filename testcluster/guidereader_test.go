@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/testcluster/pages"
 )
 
@@ -38,14 +39,17 @@ type guideReader struct {
 	followed map[string]bool // by step
 	keyboard io.Writer
 	screen   boundedBuffer
+	// asTyped replaces what must differ from the page in commands and files, such as the registry in an image's name.
+	// asShown does the reverse for the screen.
+	asTyped, asShown *strings.Replacer
 }
 
 func (l *guideLab) read(page string) *guideReader {
-	blocks, err := pages.Read("..", page)
-	person, terminal, err2 := openTerminal()
-	l.check(errors.Join(err, err2))
+	person, terminal, err := openTerminal()
+	l.check(err)
 	defer terminal.Close()
-	r := &guideReader{guideLab: l, blocks: blocks, followed: map[string]bool{}, keyboard: person}
+	r := &guideReader{guideLab: l, keyboard: person, asTyped: strings.NewReplacer(), asShown: strings.NewReplacer()}
+	r.open(page)
 	shell := exec.Command("/bin/sh", "-c", "cd; stty cols 140 rows 50; exec bash --norc --noediting")
 	shell.Env, shell.Stdin, shell.Stdout, shell.Stderr = l.env, terminal, terminal, terminal
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -57,28 +61,52 @@ func (l *guideLab) read(page string) *guideReader {
 	return r
 }
 
-// follow does what the blocks of a step say.
+// open turns to another page, in the same shell.
+func (r *guideReader) open(page string) {
+	r.finish()
+	blocks, err := pages.Read("..", page)
+	r.check(err)
+	r.blocks = blocks
+	r.followed = map[string]bool{}
+}
+
+// follow does what the blocks of a step say, and checks that the commands print the output that the step shows.
 func (r *guideReader) follow(step string) {
 	r.t.Helper()
+	stepStart := len(r.screen.Bytes())
 	for _, b := range r.blocks {
 		if b.Notes[pages.Step] != step {
 			continue
 		}
 		r.followed[step] = true
-		if b.Language == "diff" {
-			r.edit(b)
-			continue
-		}
-		for line := range strings.Lines(b.Text) {
-			from := len(r.screen.Bytes())
-			fmt.Fprint(r.keyboard, line)
-			r.awaitPrompt(b.Place(), from)
+		switch text := r.asTyped.Replace(b.Text); b.Language {
+		case "diff":
+			r.edit(b.Place(), text)
+		case "yaml":
+			r.check(os.WriteFile(r.projectFile(b.Notes["file"]), []byte(text), 0o644))
+		case "text":
+			if missing := testkit.MissingOutput(b.Text, r.asShown.Replace(r.screen.String()[stepStart:])); missing != "" {
+				r.t.Errorf("%s: the commands did not print %q", b.Place(), missing)
+			}
+		default:
+			r.typeLines(b.Place(), text)
 		}
 	}
 	if !r.followed[step] {
 		r.t.Fatalf("the page has no step %s", step)
 	}
 }
+
+func (r *guideReader) typeLines(place, text string) {
+	r.t.Helper()
+	for line := range strings.Lines(text) {
+		from := len(r.screen.Bytes())
+		fmt.Fprint(r.keyboard, line)
+		r.awaitPrompt(place, from)
+	}
+}
+
+func (r *guideReader) projectFile(name string) string { return filepath.Join(r.dir, "album", name) }
 
 func (r *guideReader) awaitPrompt(place string, from int) {
 	r.t.Helper()
@@ -104,9 +132,9 @@ func (r *guideReader) awaitPrompt(place string, from int) {
 }
 
 // edit applies a diff to the laptop's Compose file.
-func (r *guideReader) edit(b pages.Block) {
+func (r *guideReader) edit(place, diff string) {
 	before, after := "\n", "\n"
-	for line := range strings.Lines(b.Text) {
+	for line := range strings.Lines(diff) {
 		if line[0] != '+' {
 			before += line[1:]
 		}
@@ -114,12 +142,13 @@ func (r *guideReader) edit(b pages.Block) {
 			after += line[1:]
 		}
 	}
-	file := filepath.Join(r.dir, "album", "compose.yaml")
-	text, err := os.ReadFile(file)
-	if strings.Count(string(text), before) != 1 {
-		r.t.Fatalf("%s does not fit: %v\n%s", b.Place(), err, text)
+	file := r.projectFile("compose.yaml")
+	content, err := os.ReadFile(file)
+	text := "\n" + string(content) // so that the diff can match the first line
+	if strings.Count(text, before) != 1 {
+		r.t.Fatalf("%s does not fit: %v%s", place, err, text)
 	}
-	r.check(os.WriteFile(file, []byte(strings.Replace(string(text), before, after, 1)), 0o644))
+	r.check(os.WriteFile(file, []byte(strings.Replace(text, before, after, 1)[1:]), 0o644))
 }
 
 func (r *guideReader) file(name string) string {

@@ -17,7 +17,7 @@ import (
 //soak:guides
 func TestTutorial(t *testing.T) {
 	soak.Only(t)
-	followTutorial(newGuideLab(t, "shop.example.org").read("docs/models/TUTORIAL.md"))
+	followTutorial(newGuideLab(t, "shop.example.org", 3).read("docs/models/TUTORIAL.md"))
 }
 
 func followTutorial(r *guideReader) {
@@ -66,7 +66,7 @@ func followTutorial(r *guideReader) {
 // replacePyPI gives the machines' pip a server with Debian's packages.
 func (l *guideLab) replacePyPI() {
 	const python = "/usr/lib/python3/dist-packages/"
-	needs(l.t, python+"django", python+"gunicorn", python+"whitenoise", python+"psycopg2")
+	needs(l.t, "/usr/lib/python3*/ensurepip", python+"django", python+"gunicorn", python+"whitenoise", python+"psycopg2")
 	dir := l.t.TempDir()
 	runHere(l.t, "sh", "-ec", `cd "$0"; /usr/bin/python3 "$OLDPWD/testdata/projects/wheels.py" django gunicorn whitenoise psycopg2_binary`, dir)
 	address := l.serve(http.FileServer(http.Dir(dir)))
