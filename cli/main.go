@@ -73,10 +73,15 @@ const (
 func newRootCommand(c *console) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "isonomia",
-		Short: "Deploy services onto a group of equal machines",
-		Long: "Isonomia deploys services, with their data, onto a group of equal machines: every machine runs this program,\n" +
-			"any of them accepts a deployment, and the work goes on when one of them fails.",
-		Example:       "  isonomia up                  # in a directory with a Compose file\n  isonomia deploy ./mysystem   # a model in HCL\n  isonomia status\n  isonomia dev --nodes 3 ./examples/stafftracker   # try it on this machine",
+		Short: "Run Docker Compose projects on several machines",
+		Long: "Isonomia runs Docker Compose projects on one or several Linux machines, and adds HTTPS, failover and tested backups. " +
+			"There is no central server: every machine runs this program.\n\n" +
+			"In a directory with a Compose file, type isonomia in place of docker compose. A deployed project is called a system. " +
+			"For programs without images, you can describe a system in HCL files, which are called a model.",
+		Example: "  isonomia node add --containers root@m1 root@m2 root@m3   # set up a cluster\n" +
+			"  isonomia up       # deploy the Compose project in this directory\n" +
+			"  isonomia status\n" +
+			"  isonomia dev .    # try the project in a cluster on this machine, as root",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          subcommandOnly,
@@ -103,10 +108,10 @@ func newRootCommand(c *console) *cobra.Command {
 	_ = root.MarkPersistentFlagFilename("node")
 	root.AddGroup(
 		&cobra.Group{ID: groupDaily, Title: "Every day:"},
-		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
-		&cobra.Group{ID: groupDeploy, Title: "Deployment:"},
-		&cobra.Group{ID: groupState, Title: "Data of services:"},
-		&cobra.Group{ID: groupLook, Title: "Inspection:"},
+		&cobra.Group{ID: groupCluster, Title: "Machines and access:"},
+		&cobra.Group{ID: groupDeploy, Title: "More ways to deploy:"},
+		&cobra.Group{ID: groupState, Title: "Snapshots and backups:"},
+		&cobra.Group{ID: groupLook, Title: "Monitoring and troubleshooting:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
 	addGroup(root, groupDaily, newUpCommand(c), newDownCommand(c), newPSCommand(c), newPullCommand(c), newImagesCommand(c), newStatusCommand(c), newLogsCommand(c), newExecCommand(c), newRunCommand(c), newCopyCommand(c), newRestartCommand(c), newRollbackCommand(c))

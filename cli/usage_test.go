@@ -50,7 +50,7 @@ func TestHelpNamesAllCommands(t *testing.T) {
 	wantContains(t, got.out, "agent", "dev", "token", "members", "plan", "deploy", "undeploy", "status", "history", "rollback",
 		"abort", "ports", "logs", "events", "version", "completion")
 	_, rest, _ := strings.Cut(got.out, "Every day:\n")
-	if daily, _, _ := strings.Cut(rest, "\nCluster:"); strings.Count(daily, "\n") != 12 {
+	if daily, _, _ := strings.Cut(rest, "\nMachines and access:"); strings.Count(daily, "\n") != 12 {
 		t.Errorf("help does not begin with twelve commands:\n%s", got.out)
 	}
 	if strings.Contains(got.out, "\n  keeper ") {
