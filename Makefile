@@ -40,6 +40,13 @@ build: ## build bin/isonomia
 demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded through another node
 	go run ./testcluster/demo -bin $(BIN)
 
+# Containers need root. The compiler does not, and sudo may not find it.
+example: SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
+example: build ## run the Compose project examples/guestbook on three nodes of this machine, until Ctrl-C
+	examples/guestbook/make-image.sh
+	@$(SUDO) $(INSTALL) example
+	$(SUDO) $(BIN) dev examples/guestbook
+
 clean: ## remove what was built
 	rm -rf bin dist $(DASHBOARD)/node_modules
 
@@ -55,13 +62,15 @@ dist: ## packages, archives and SHA256SUMS in dist/, for each OS/ARCH of TARGETS
 	  NATIVE=bin/dist/$$native internal/packaging/pack $$version $$target bin/dist/$$target $$new $$formats >/dev/null; done; \
 	(cd $$new && sha256sum isonomia_* >SHA256SUMS); mkdir -p $(DIST); rm -f $(DIST)/isonomia_*; mv $$new/* $(DIST); ls -1 $(DIST)/*
 
-# Programs that nobody runs compile faster without optimisation. They stay out of dist/, so that nobody installs them.
 DIST := dist
-dist-check: DIST := bin/dist/checked
-dist-check: CROSSFLAGS := -gcflags=all='-dwarf=false -N -l'
-dist-check: dist ## a quicker make dist into bin/, and a check of each file
+release: dist ## make dist, and a check of each file; .github/workflows/release.yml runs it for a tag
 	@$(INSTALL) packages
 	internal/packaging/check $(VERSION) $(DIST) $(TARGETS)
+
+# Programs that nobody runs compile faster without optimisation. They stay out of dist/, so that nobody installs them.
+dist-check: DIST := bin/dist/checked
+dist-check: CROSSFLAGS := -gcflags=all='-dwarf=false -N -l'
+dist-check: release ## a quicker make release, into bin/
 
 # docs/internals/TESTING.md says what each part has.
 ci: ## what CI runs: the fixed core, and the share that .ci/rotation selects
@@ -86,12 +95,16 @@ check: ## formatting, vet, the architecture
 generate: ## rewrite openapi.json and the manual's tables, which tests generate from the code
 	go test -vet off -run '(Is|Are)Documented$$' $$(git grep -l 'testkit.CheckGenerated(t\|^func TestLanguageIsDocumented' '*_test.go' | xargs dirname | sort -u | sed 's|^|./|') -update
 
-lint: dashboard-lint ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
+lint: dashboard-lint workflow-lint ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
 	@$(INSTALL) golangci-lint
 	golangci-lint run --new-from-rev 85000fe ./...
 
+workflow-lint: ## actionlint on the GitHub workflows
+	@$(INSTALL) actionlint
+	actionlint .github/workflows/*.yml
+
 lint-tools:
-	@$(INSTALL) dashboard-tools golangci-lint
+	@$(INSTALL) dashboard-tools golangci-lint actionlint
 	go mod download
 
 dashboard-lint: dashboard-tools ## tsc, eslint and prettier on the dashboard; compare its libraries with the npm packages
