@@ -96,15 +96,15 @@ func (l *Login) find(ctx context.Context, further []mesh.Endpoint) (*manager, er
 	case errors.Is(err, errRefused), errors.Is(err, mesh.ErrUnknownPerson) && !errors.Is(err, mesh.ErrWrongCluster):
 		return nil, l.explain(mesh.ErrUnauthorized)
 	case errors.Is(err, mesh.ErrWrongCluster):
-		return nil, &api.Error{Code: api.CodeConflict, Message: "no manager of context " + l.context + " answers, but a node with another CA does: it is of another cluster, or the CA was replaced",
+		return nil, &api.Error{Code: api.CodeConflict, Message: "no manager of context " + l.context + " answers, but a node with another CA does: that node belongs to another cluster, or the cluster's CA was replaced",
 			Hint: "Ask for a new token: isonomia people invite NAME."}
 	}
 	causes := strings.NewReplacer(mesh.ErrUnreachable.Error()+"\n", "", "\n", "; ").Replace(err.Error())
 	return nil, &api.Error{Code: api.CodeUnreachable, Message: "no manager of context " + l.context + " answers: " + causes,
-		Hint: strings.TrimSpace(mesh.Hint(err) + " If the cluster has other managers now, name one in $ISONOMIA_MANAGERS.")}
+		Hint: strings.TrimSpace(mesh.Hint(err) + " If the cluster has other managers now, put the address of one of them in $ISONOMIA_MANAGERS.")}
 }
 
-var errRefused = errors.New("a manager refuses the person")
+var errRefused = errors.New("a manager refuses this user's login")
 
 // call connects a second time if the first connection breaks before the manager has answered. A busy manager may reset a new
 // connection, and a login must not fail for that after it has used up its token.

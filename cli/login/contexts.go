@@ -103,7 +103,7 @@ func (c Contexts) Check(name string) error {
 		return err
 	}
 	return errors.Join(&api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no context %q in %s", name, c),
-		Hint: "You have: " + cmp.Or(strings.Join(c.Names(), ", "), "none") + ". isonomia login adds one."}, fs.ErrNotExist)
+		Hint: "You have: " + cmp.Or(strings.Join(c.Names(), ", "), "none") + ". To add a context, use isonomia login."}, fs.ErrNotExist)
 }
 
 // Open reads the login of a context, or with "" that of the current one.
@@ -114,7 +114,7 @@ func (c Contexts) Open(name string) (_ *Login, err error) {
 			return nil, err
 		}
 	case len(c.Names()) > 0:
-		return nil, &api.Error{Code: api.CodeUsage, Message: "no context is current", Hint: "Choose one of " + strings.Join(c.Names(), ", ") + ": isonomia context use NAME"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "no context is current, so it is not known which cluster to use", Hint: "Choose one of " + strings.Join(c.Names(), ", ") + ": isonomia context use NAME"}
 	default:
 		name = defaultContext
 	}
@@ -192,7 +192,7 @@ func (c Contexts) place(wanted, person, addr string, token mesh.Token) (string, 
 	}
 	if wanted != "" {
 		if c.has(wanted) && !renews(wanted) {
-			return "", &api.Error{Code: api.CodeConflict, Message: "context " + wanted + " has a login of another cluster, CA or person; the token was not used",
+			return "", &api.Error{Code: api.CodeConflict, Message: "context " + wanted + " already has a login for another cluster, CA or user; the token was not used",
 				Hint: "Give another --context, or delete that login: isonomia context remove " + wanted}
 		}
 		return wanted, checkName(wanted)

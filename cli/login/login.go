@@ -117,7 +117,7 @@ func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Log
 		return nil, fmt.Errorf("decode the answer of %s: %w", addr, err)
 	}
 	if !l.file.hasCAOf(tok) {
-		return nil, errors.New(addr + " cannot be trusted: its CA is not the one that the token names")
+		return nil, errors.New(addr + " cannot be trusted: its CA does not match the CA in the token")
 	}
 	l.file.Given = addr
 	for i := range l.file.Managers { // the answer may come from a worker, so its ids are not trusted
@@ -147,7 +147,7 @@ func explain(err error, addr string) error {
 		return &api.Error{Code: api.CodeConflict, Message: addr + " does not belong to the token's cluster, or the CA was replaced after the token was made", Hint: "Ask for a new token: isonomia people invite NAME."}
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: strings.ReplaceAll(err.Error(), "\n", "; "),
-		Hint: cmp.Or(mesh.Hint(err), "The UDP port of a node, 7878 by default, has to be reachable.")}
+		Hint: cmp.Or(mesh.Hint(err), "The UDP port of a node, 7878 by default, must be reachable from this computer.")}
 }
 
 // Client returns an API client that authenticates as this person.
@@ -166,7 +166,7 @@ func (l *Login) Switched() string {
 	if l.former == "" {
 		return ""
 	}
-	return fmt.Sprintf("the current context is now %s. Your former login is kept: isonomia context use %s", l.context, l.former)
+	return fmt.Sprintf("the current context is now %s. Your former login is kept; to switch back: isonomia context use %s", l.context, l.former)
 }
 
 func (l *Login) known() file {
@@ -197,8 +197,8 @@ func (l *Login) explain(err error) error {
 	if !errors.Is(err, mesh.ErrUnauthorized) {
 		return err
 	}
-	return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the cluster does not let %s in: the access was revoked", l.Person().Name),
-		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may be behind the others: try again.", l.Person().Name)}
+	return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the cluster refuses the login of %s: the access was revoked", l.Person().Name),
+		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked your access, the manager may have outdated information: try again.", l.Person().Name)}
 }
 
 // accept returns nil if the certificate belongs to a manager: a known one, or one that the CA certifies. A worker's
@@ -222,7 +222,7 @@ func (l *Login) accept(chain []*x509.Certificate) error {
 		return fmt.Errorf("%w: %w", mesh.ErrWrongCluster, err)
 	}
 	if !mesh.IsManager(chain[0]) {
-		return fmt.Errorf("%w: it is a worker", mesh.ErrUnauthorized)
+		return fmt.Errorf("%w: the node is a worker, not a manager", mesh.ErrUnauthorized)
 	}
 	return nil
 }

@@ -26,12 +26,12 @@ type Console struct {
 func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "module",
-		Short:   "List the modules that run services, and call one by hand",
-		Long:    "Each type of service has a module. Most are part of Isonomia. Others are programs with Dysnomia's protocol, for services of type dysnomia.",
+		Short:   "List the modules that run services, and call a module by hand",
+		Long:    "A module is the code that starts, stops and snapshots the services of one type. Most modules are built into Isonomia. The others are programs that follow Dysnomia's protocol, for services of type dysnomia.",
 		Example: "  isonomia module list\n  isonomia module run accounts snapshot\n  isonomia module shell accounts",
 		Args:    c.None,
 		RunE: func(*cobra.Command, []string) error {
-			return &api.Error{Code: api.CodeUsage, Message: "module needs one of list, run and shell", Hint: "see isonomia module --help"}
+			return &api.Error{Code: api.CodeUsage, Message: "module needs a subcommand: list, run or shell", Hint: "see isonomia module --help"}
 		},
 	}
 	cmd.AddCommand(list(c), run(c), shell(c))
@@ -51,7 +51,7 @@ func list(c Console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the modules of all nodes, and where they come from", Example: "  isonomia module list",
 		Long: "List the modules of all nodes, and where they come from. A built-in module is listed for the nodes that have the programs it needs. A module that was\n" +
-			"installed a moment ago is shown after a minute at the latest. Modules in packages are not listed.",
+			"installed a moment ago is shown within a minute. Modules in packages are not listed.",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -117,8 +117,8 @@ func run(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run SERVICE[@NODE] OPERATION",
 		Short: "Run one operation of a service's module",
-		Long: "Run one operation of the module of a dysnomia service, on the service's node and with its settings, as Isonomia would. Its output and exit\n" +
-			"code are passed on.\n\n" +
+		Long: "Run one operation of the module of a dysnomia service, on the service's node and with its settings, as Isonomia would. The command passes on\n" +
+			"the module's output and exit code.\n\n" +
 			"The operations are activate, deactivate, lock, unlock, snapshot, restore and collect-garbage. Many modules exit with 0 for an unknown operation.\n" +
 			"Isonomia does not notice what you did: after deactivate, run activate yourself.",
 		Example: "  isonomia module run accounts snapshot\n  isonomia module run accounts@n2 activate",
@@ -149,8 +149,8 @@ func shell(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "shell SERVICE[@NODE]",
 		Short: "Open a shell on a service's node, with its module's settings",
-		Long: "Open a shell on a service's node, with the environment that its module gets. For a database it opens the database client. isonomia exec does the same,\n" +
-			"and runs single commands, too.",
+		Long: "Open a shell on a service's node, with the environment that the service's module gets. For a database, the command opens the database client.\n" +
+			"isonomia exec does the same, and can also run a single command.",
 		Example: "  isonomia module shell accounts",
 		Args:    c.Exact(1), ValidArgsFunction: c.Services,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -34,7 +34,7 @@ var kinds = []struct {
 		return d.IOReadCloser(), nil
 	}},
 	{"\xfd7zXZ\x00", "xz", func(io.Reader) (io.Reader, error) {
-		return nil, errors.New("archives with xz cannot be read; unpack it, or pack it again with zstd or gzip")
+		return nil, errors.New("archives with xz cannot be read; unpack the archive, or compress it with zstd or gzip instead")
 	}},
 	{"", "tar", func(r io.Reader) (io.Reader, error) { return r, nil }},
 }
@@ -106,7 +106,7 @@ func (u *Unpacker) zip(r io.ReaderAt, size int64) error {
 
 func (u *Unpacker) zipped(f *zip.File) error {
 	if strings.ContainsRune(f.Name, '\\') {
-		return errors.New("its name has a backslash")
+		return errors.New("the entry's name has a backslash")
 	}
 	mode := f.Mode()
 	e := entry{name: clean(f.Name), mode: mode.Perm(), time: f.Modified}
@@ -129,7 +129,7 @@ func (u *Unpacker) zipped(f *zip.File) error {
 		}
 		return u.link(e, func() error { return u.root.Symlink(string(to), e.name) })
 	case !mode.IsRegular():
-		return errors.New("it is neither a file nor a directory nor a link")
+		return errors.New("the entry is neither a file nor a directory nor a link")
 	case e.mode == 0: // made on a system without modes
 		e.mode = 0o644
 	}

@@ -26,7 +26,7 @@ import (
 
 const blobTries = 5 // in a row that get no further
 
-var errDamaged = errors.New("its content has another digest: it is damaged")
+var errDamaged = errors.New("the content is damaged: it has another digest than expected")
 
 // blobs downloads the layers of one image into files, from which a later try or a later deployment goes on.
 type blobs struct {
@@ -102,7 +102,7 @@ func (b *blobs) create(d v1.Descriptor) (blobFile, error) {
 // open returns a layer once it is here and has its digest.
 func (b *blobs) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
 	if d.Size < 0 || d.Size > maxBytes {
-		return nil, fmt.Errorf("its size is not between 0 and %d GiB", maxBytes>>30)
+		return nil, fmt.Errorf("the declared size is not between 0 and %d GiB", maxBytes>>30)
 	}
 	f, err := b.create(d)
 	if err != nil {
@@ -161,7 +161,7 @@ func (b *blobs) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int6
 	defer body.Close()
 	n, err := io.CopyN(io.NewOffsetWriter(f, from), body, d.Size-from)
 	if err != nil {
-		err = fmt.Errorf("the download broke off after %d of %d bytes: %w", from+n, d.Size, err)
+		err = fmt.Errorf("the download was interrupted after %d of %d bytes: %w", from+n, d.Size, err)
 	}
 	return from + n, err
 }

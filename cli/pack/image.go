@@ -155,16 +155,16 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 		has = append(has, name)
 	}
 	if len(has) == 0 {
-		return v1.Descriptor{}, fmt.Errorf("it holds %d images, and does not say for which systems: save a single one", len(all))
+		return v1.Descriptor{}, fmt.Errorf("the archive or index holds %d images, and does not say for which platforms they are: save a single image", len(all))
 	}
-	return v1.Descriptor{}, fmt.Errorf("it is for %s, and not for %s", strings.Join(has, ", "), system)
+	return v1.Descriptor{}, fmt.Errorf("the image is for %s, and not for %s", strings.Join(has, ", "), system)
 }
 
 // openSaved reads an image in the format of older versions of docker save.
 func openSaved(files fileSet) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
-		return layered{}, errors.New("it is no container image: it has neither index.json nor manifest.json; docker save writes one")
+		return layered{}, errors.New("the file is not a container image: it has neither index.json nor manifest.json; create an image file with docker save")
 	}
 	if err != nil {
 		return layered{}, err
@@ -177,7 +177,7 @@ func openSaved(files fileSet) (layered, error) {
 		return layered{}, fmt.Errorf("read manifest.json: %w", err)
 	}
 	if len(all) != 1 {
-		return layered{}, fmt.Errorf("it holds %d images: save a single one", len(all))
+		return layered{}, fmt.Errorf("the archive holds %d images: save a single image", len(all))
 	}
 	l := layered{}
 	if l.config, err = document(files, all[0].Config); err != nil {
@@ -212,7 +212,7 @@ func blob(files fileSet, h v1.Hash) ([]byte, error) {
 		return nil, err
 	}
 	if sum := sha256.Sum256(raw); hex.EncodeToString(sum[:]) != h.Hex {
-		return nil, fmt.Errorf("%s is damaged: its content has another digest", blobPath(h))
+		return nil, fmt.Errorf("%s is damaged: its content has another digest than expected", blobPath(h))
 	}
 	return raw, nil
 }
@@ -233,7 +233,7 @@ func (l layered) settings() (v1.Config, error) {
 		return v1.Config{}, fmt.Errorf("read the image's configuration: %w", err)
 	}
 	if is := said.OS + "/" + said.Architecture; said.OS != "" && said.Architecture != "" && l.system != "" && is != l.system {
-		return v1.Config{}, fmt.Errorf("it is for %s, and not for %s", is, l.system)
+		return v1.Config{}, fmt.Errorf("the image is for %s, and not for %s", is, l.system)
 	}
 	if len(l.layers) > maxLayers {
 		return v1.Config{}, fmt.Errorf("the image has %d layers, more than %d", len(l.layers), maxLayers)

@@ -138,7 +138,7 @@ func (l *layers) entry(h *tar.Header, content io.Reader) error {
 	case tar.TypeChar, tar.TypeBlock, tar.TypeFifo: // every service finds the machine's devices in /dev
 		err = nil
 	default:
-		err = fmt.Errorf("it is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
+		err = fmt.Errorf("the entry is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
 	}
 	return err
 }
@@ -166,7 +166,7 @@ func (l *layers) file(at string, mode fs.FileMode, content io.Reader) error {
 	l.keepMode(at, mode, usual)
 	n, err := l.root.Add(at, io.LimitReader(content, l.room+1))
 	if l.room -= n; l.room < 0 && err == nil {
-		err = fmt.Errorf("the image has more than %d GiB", maxBytes>>30)
+		err = fmt.Errorf("the image is larger than %d GiB", maxBytes>>30)
 	}
 	if err != nil {
 		return err
@@ -223,7 +223,7 @@ func (l *layers) directory(name string) (string, error) {
 			return "", err
 		case info.Mode().Type() == fs.ModeSymlink:
 			if links++; links > maxLinks {
-				return "", fmt.Errorf("too many links on the way to %s", name)
+				return "", fmt.Errorf("too many links must be followed to reach %s", name)
 			}
 			target, err := l.root.Readlink(next)
 			if err != nil {

@@ -98,7 +98,7 @@ func (u *Unpacker) tar(r io.Reader) error {
 		case tar.TypeReg:
 			err = u.file(e, t)
 		default:
-			err = fmt.Errorf("it is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
+			err = fmt.Errorf("the entry is neither a file nor a directory nor a link (tar type %q)", h.Typeflag)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
@@ -140,7 +140,7 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 	}
 	n, err := u.root.Add(e.name, io.LimitReader(content, u.room+1))
 	if u.room -= n; u.room < 0 && err == nil {
-		err = fmt.Errorf("the archive has more than %d GiB", maxBytes>>30)
+		err = fmt.Errorf("the archive's content is larger than %d GiB", maxBytes>>30)
 	}
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (u *Unpacker) dress(e entry) error {
 // Appear creates dir atomically: fill writes into a temporary directory, which is renamed to dir on success.
 func Appear(dir string, fill func(work string) error) error {
 	if _, err := os.Lstat(dir); err == nil {
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s exists", dir), Hint: "Name another directory, or remove it."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s exists", dir), Hint: "Name another directory, or remove the existing one."}
 	}
 	work, err := os.MkdirTemp(filepath.Dir(dir), ".resolve-*")
 	if err != nil {

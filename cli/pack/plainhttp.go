@@ -13,7 +13,7 @@ import (
 
 const maxRedirects = 10
 
-var errPlainHTTP = errors.New("the registry uses plain HTTP, where a login is not encrypted")
+var errPlainHTTP = errors.New("the registry uses plain HTTP, so the login would not be encrypted")
 
 // loginGuard keeps passwords and tokens off unencrypted connections to other machines. It lies below the library's
 // transport, so it also sees redirects and the requests to a token server, where a POST has the secret in its body.

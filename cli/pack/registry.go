@@ -95,7 +95,7 @@ func (r puller) pull(ctx context.Context, at string) (*Pulled, error) {
 	}
 	within, tries := r.within(), downloadTries
 	ctx, cancel := context.WithCancelCause(ctx) // no deadline, because the library keeps it for the layers
-	defer time.AfterFunc(within, func() { cancel(fmt.Errorf("it has not answered in %s", within)) }).Stop()
+	defer time.AfterFunc(within, func() { cancel(fmt.Errorf("the registry has not answered in %s", within)) }).Stop()
 	for pause := downloadPause; ; pause *= 2 {
 		p, err := r.logIn(ctx)
 		if errors.Is(err, errComeLater) {
@@ -125,7 +125,7 @@ func (r puller) unavailable(why, lastAnswer error) error {
 	if !isPullLimit(lastAnswer) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, why)
 	}
-	return fmt.Errorf("%w: %w. That is its limit of pulls: wait, or give USER:PASSWORD of an account to isonomia secret set %s",
+	return fmt.Errorf("%w: %w. You have reached the registry's limit of pulls: wait, or store USER:PASSWORD of a registry account with isonomia secret set %s",
 		ErrUnavailable, why, secretOf(r.ref.Context().RegistryStr()))
 }
 
@@ -172,9 +172,9 @@ func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 	}
 	switch {
 	case errors.Is(err, errPlainHTTP), errors.Is(err, http.ErrSchemeMismatch) && r.ref.Context().Scheme() == "https":
-		return nil, fmt.Errorf("%w: give the registry TLS, or allow that with --insecure-registry %s", errPlainHTTP, registry)
+		return nil, fmt.Errorf("%w: enable TLS on the registry, or allow plain HTTP with --insecure-registry %s", errPlainHTTP, registry)
 	case errors.Is(refusal(err), errRefused):
-		return nil, fmt.Errorf("%w: give USER:PASSWORD to isonomia secret set %s, or use docker login", refusal(err), secretOf(registry))
+		return nil, fmt.Errorf("%w: store USER:PASSWORD of a registry account with isonomia secret set %s, or use docker login", refusal(err), secretOf(registry))
 	}
 	return p, err
 }
@@ -201,7 +201,7 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 		return nil, err
 	}
 	if m.Config.Size > maxDocument {
-		return nil, fmt.Errorf("the image's configuration has more than %d MiB", maxDocument>>20)
+		return nil, fmt.Errorf("the image's configuration is larger than %d MiB", maxDocument>>20)
 	}
 	hash, err := img.Digest()
 	if err != nil {
@@ -255,7 +255,7 @@ func secretOf(registry string) string {
 	return name
 }
 
-var errRefused = errors.New("the registry refuses it")
+var errRefused = errors.New("the registry refuses access")
 
 // refusal converts a registry's error to a one-line message.
 func refusal(err error) error {

@@ -11,7 +11,7 @@ import (
 )
 
 // errComeLater ends all tries: another one would be too early.
-var errComeLater = errors.New("the registry asks to come back later")
+var errComeLater = errors.New("the registry asks to retry later")
 
 // statusError is the HTTP status with which it has asked.
 type statusError int

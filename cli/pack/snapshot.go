@@ -110,7 +110,7 @@ func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 		}
 		setAttributes(dir, name, h.PAXRecords)
 	default:
-		return fmt.Errorf("no snapshot has an entry of the tar type %q", h.Typeflag)
+		return fmt.Errorf("a snapshot cannot contain an entry of the tar type %q", h.Typeflag)
 	}
 	return u.setMetadata(dir, e)
 }

@@ -92,7 +92,7 @@ func (r puller) transport() http.RoundTripper {
 func refuseLinkLocal(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil || to.Addr().Unmap().IsLinkLocalUnicast() {
-		return errors.New("a node asks no registry at a link-local address")
+		return errors.New("a node does not connect to a registry at a link-local address")
 	}
 	return nil
 }

@@ -47,8 +47,8 @@ func Login(c Console) *cobra.Command {
 		Short: "Log in to a cluster from your own machine, or on a worker",
 		Long: "Create a key on this machine and register it with a cluster, using a token from isonomia people invite. HOST is any node of the\n" +
 			"cluster. Later commands then need no --node: they reach a manager over the UDP port that nodes use, and act with your name\n" +
-			"and role. A worker carries the connection if no manager can be reached.\n\n" +
-			"The login is stored in ~/.config/isonomia, and becomes the current context; --context names it. Other logins are kept.",
+			"and role. If no manager can be reached directly, a worker relays the connection.\n\n" +
+			"The login is stored in ~/.config/isonomia, and becomes the current context; --context sets the context's name. Other logins are kept.",
 		Example: "  isonomia login ann@n1:7878 --token-file token.txt",
 		Args:    c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -91,11 +91,11 @@ func systems(names []string) string {
 func People(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "people",
-		Short:   "List, invite and revoke people who log in remotely",
+		Short:   "List, invite and revoke the users who log in to the cluster remotely",
 		Example: "  isonomia people list\n  isonomia people invite ann --role deployer > token.txt",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &api.Error{Code: api.CodeUsage, Message: "people needs one of list, invite and revoke", Hint: "see isonomia people --help"}
+			return &api.Error{Code: api.CodeUsage, Message: "people needs a subcommand: list, invite or revoke", Hint: "see isonomia people --help"}
 		},
 	}
 	cmd.AddCommand(list(c), invite(c), revoke(c))
@@ -104,7 +104,7 @@ func People(c Console) *cobra.Command {
 
 func list(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List who has access, and who is invited", Example: "  isonomia people list",
+		Use: "list", Short: "List the users who have access to the cluster, or are invited", Example: "  isonomia people list",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -117,7 +117,7 @@ func list(c Console) *cobra.Command {
 			}
 			return c.Answer(people, func() string {
 				if len(people) == 0 {
-					return c.Empty("Nobody has access from elsewhere.\n")
+					return c.Empty("Nobody has remote access to the cluster.\n")
 				}
 				var rows [][]string
 				for _, p := range people {
@@ -139,8 +139,8 @@ func invite(c Console) *cobra.Command {
 	req := api.Invitation{}
 	cmd := &cobra.Command{
 		Use:   "invite NAME",
-		Short: "Create a token with which somebody logs in, and print it",
-		Long: "Create a token with which somebody logs in once, from one machine, and print it. Give it to that person in private.\n\n" +
+		Short: "Create and print a token with which a user logs in",
+		Long: "Create and print a token with which a user logs in once, from one machine. Give the token to that user privately.\n\n" +
 			"A reader sees status and logs. A deployer can also deploy, and read and change the data of services. An admin may do everything.",
 		Example: "  isonomia people invite ann --role deployer > token.txt\n  isonomia people invite bob --role deployer --system shop --ttl 24h",
 		Args:    c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
@@ -166,8 +166,8 @@ func invite(c Console) *cobra.Command {
 
 func revoke(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke NAME", Short: "Revoke a person's access from all machines", Example: "  isonomia people revoke ann",
-		Long: "Revoke a person's access: all keys and tokens for that name are refused from now on. Services that the person deployed keep running.",
+		Use: "revoke NAME", Short: "Revoke a user's access from all machines", Example: "  isonomia people revoke ann",
+		Long: "Revoke a user's access: all keys and tokens for that name are refused from now on. Services that the user deployed keep running.",
 		Args: c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()

@@ -18,7 +18,7 @@ func Token(c Console) *cobra.Command {
 		Example: "  isonomia token create > token.txt\n  isonomia token list",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &api.Error{Code: api.CodeUsage, Message: "token needs one of create, list and revoke", Hint: "see isonomia token --help"}
+			return &api.Error{Code: api.CodeUsage, Message: "token needs a subcommand: create, list or revoke", Hint: "see isonomia token --help"}
 		},
 	}
 	cmd.AddCommand(createToken(c), listTokens(c), revokeToken(c))
@@ -29,10 +29,10 @@ func createToken(c Console) *cobra.Command {
 	req := api.TokenRequest{}
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "Create a token and print it",
-		Long: "Create a token with which new nodes join, and print it. It is shown only once: the cluster cannot show it again.\n" +
-			"Give it to the new node in a file or in $ISONOMIA_TOKEN, because other users can see command lines.\n\n" +
-			"A manager may vote, and root on a manager has full control of the cluster. A worker only runs services.",
+		Short: "Create and print a token with which new nodes join the cluster",
+		Long: "Create and print a token with which new nodes join the cluster. The token is shown only once: the cluster cannot show it again.\n" +
+			"Give the token to the new node in a file or in $ISONOMIA_TOKEN, because other users can see command lines.\n\n" +
+			"A manager may vote in the cluster's decisions, and root on a manager has full control of the cluster. A worker only runs services.",
 		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
 		Args:    c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -50,16 +50,16 @@ func createToken(c Console) *cobra.Command {
 			return c.Answer(token, func() string { return token.Token + "\n" })
 		},
 	}
-	cmd.Flags().StringVar(&req.Role, "role", "manager", "`ROLE` of the nodes: manager, or worker for machines that you trust less")
-	cmd.Flags().IntVar(&req.Uses, "uses", 1, "`NUMBER` of nodes that may use it")
-	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which it is valid")
+	cmd.Flags().StringVar(&req.Role, "role", "manager", "`ROLE` of the nodes that join: manager, or worker for machines that you trust less")
+	cmd.Flags().IntVar(&req.Uses, "uses", 1, "`NUMBER` of nodes that may join with the token")
+	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which the token is valid")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"manager", "worker"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
 func listTokens(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the tokens, without their secrets", Example: "  isonomia token list",
+		Use: "list", Short: "List the tokens for joining the cluster, without their secret values", Example: "  isonomia token list",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -97,7 +97,7 @@ func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) 
 
 func revokeToken(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Revoke a token; nodes that joined with it stay", Example: "  isonomia token revoke 3f9a1c",
+		Use: "revoke ID", Short: "Revoke a token; nodes that have already joined with it stay in the cluster", Example: "  isonomia token revoke 3f9a1c",
 		Args: c.Exact(1), ValidArgsFunction: c.TokenIDs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()

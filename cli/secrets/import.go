@@ -19,7 +19,8 @@ func importFile(c Console) *cobra.Command {
 		Use:   "import [FILE]",
 		Short: "Set many secrets at once, from an env file",
 		Long: "Set a secret for each NAME=VALUE of an env file, or of standard input. The file is read as Compose reads .env, but without the\n" +
-			"variables of your shell. Empty values are left out, and other secrets stay. A file with a mistake sets nothing. Services restart once.",
+			"variables of your shell. Empty values are skipped, and secrets that the file does not list are kept.\n" +
+			"If the file has a mistake, no secret is set. A service that uses several changed secrets restarts only once.",
 		Example: "  isonomia secret import .env\n  sops -d prod.env | isonomia secret import --system shop",
 		Args: func(cmd *cobra.Command, args []string) error {
 			return c.Exact(min(len(args), 1))(cmd, args)
@@ -63,7 +64,7 @@ func readEnvFile(from io.Reader, args []string) ([]byte, error) {
 	}
 	text, err := io.ReadAll(io.LimitReader(from, maxInput+1))
 	if len(text) > maxInput {
-		return nil, fmt.Errorf("the file has more than %d MiB", maxInput>>20)
+		return nil, fmt.Errorf("the file is larger than %d MiB", maxInput>>20)
 	}
 	return text, err
 }
@@ -78,11 +79,11 @@ func (c Console) valuesOf(text []byte) (map[string][]byte, error) {
 		if env[name] != "" {
 			values[name] = []byte(env[name])
 		} else if c.Note != nil {
-			c.Note(name + " is empty, and is left out")
+			c.Note(name + " is empty, and is left out of the import")
 		}
 	}
 	if len(values) == 0 {
-		return nil, errors.New("the file has no line NAME=VALUE")
+		return nil, errors.New("the file has no line of the form NAME=VALUE")
 	}
 	return values, nil
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const replacement = "this replaces the recovery key: the previous one will not open new backups. Keep it until the next backup has been made."
+const replacement = "this replaces the recovery key: the previous key will not open new backups. Keep the previous key until the next backup has been made."
 
 // RecoveryKey returns the command isonomia recovery-key, which replaces or confirms the cluster's recovery key.
 func RecoveryKey(c Console) *cobra.Command {
 	var confirm, yes bool
 	cmd := &cobra.Command{
 		Use:   "recovery-key FILE",
-		Short: "Make or confirm the key that opens secrets and backups",
-		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key opens the cluster's secrets and backups when all managers are lost:\n" +
-			"see isonomia recover. The previous recovery key then opens only the backups that exist already.\n\n" +
-			"The first node of a cluster writes one into its data directory, as recovery.key. To keep that key, move it to a safe place, and give your copy with --confirm.",
+		Short: "Create or confirm the recovery key, which decrypts secrets and backups",
+		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key decrypts the cluster's secrets and backups when all managers are lost:\n" +
+			"see isonomia recover. The previous recovery key then decrypts only the backups that already exist.\n\n" +
+			"The first node of a cluster writes a recovery key into its data directory, as recovery.key. To keep that key, move it to a safe place, and run this command on your copy with --confirm.",
 		Example: "  isonomia recovery-key /media/usb/recovery.key\n  isonomia recovery-key --confirm /media/usb/recovery.key",
 		Args:    c.Exact(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -47,8 +47,8 @@ func RecoveryKey(c Console) *cobra.Command {
 			return c.Answer(map[string]string{"file": args[0]}, func() string { return fmt.Sprintf(done, args[0]) })
 		},
 	}
-	cmd.Flags().BoolVar(&confirm, "confirm", false, "make no key: check that FILE is the present one, and record that you have it")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask at a terminal")
+	cmd.Flags().BoolVar(&confirm, "confirm", false, "do not create a key: check that FILE is the current recovery key, and record that you have a copy")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation at a terminal")
 	return cmd
 }
 
@@ -83,10 +83,10 @@ func warnOfLostKey(err error) error {
 func confirmRecoveryKey(ctx context.Context, client *api.Client, path string) error {
 	text, err := textfile.ReadFile(path, textfile.MaxSetting)
 	if err != nil {
-		return &api.Error{Code: api.CodeUsage, Message: "read the recovery key: " + err.Error(), Hint: "If it is lost, make a new one: isonomia recovery-key FILE"}
+		return &api.Error{Code: api.CodeUsage, Message: "read the recovery key: " + err.Error(), Hint: "If the recovery key is lost, create a new one: isonomia recovery-key FILE"}
 	}
 	if inDataDirectory(path) {
-		return &api.Error{Code: api.CodeUsage, Message: path + " is in a node's data directory, and would be lost with it", Hint: "Move it outside the cluster, and give that file."}
+		return &api.Error{Code: api.CodeUsage, Message: path + " is in a node's data directory, and would be lost together with that node", Hint: "Move the recovery key to a place outside the cluster, and give that file instead."}
 	}
 	_, err = client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: string(text)})
 	return err

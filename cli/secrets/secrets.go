@@ -36,12 +36,12 @@ func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secret",
 		Short: "Set, list, show and remove passwords and keys for services",
-		Long: "Keep passwords and keys for services. A model names them as secret.NAME. The cluster stores them encrypted, and only managers and the nodes that run\n" +
-			"such a service can read them.",
+		Long: "Manage secrets, such as passwords and keys, for services. An HCL model refers to a secret as secret.NAME. The cluster stores secrets encrypted.\n" +
+			"Only managers, and the nodes that run a service which uses a secret, can read that secret.",
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret list",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &api.Error{Code: api.CodeUsage, Message: "secret needs one of set, import, list, show, history and remove", Hint: "see isonomia secret --help"}
+			return &api.Error{Code: api.CodeUsage, Message: "secret needs a subcommand: set, import, list, show, history or remove", Hint: "see isonomia secret --help"}
 		},
 	}
 	cmd.AddCommand(set(c), importFile(c), list(c), show(c), history(c), remove(c))
@@ -52,9 +52,9 @@ func set(c Console) *cobra.Command {
 	req, file := api.SecretRequest{}, ""
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Give a secret a value, from standard input or a file",
-		Long: "Give a secret a value, from standard input or a file. At a terminal you are asked for it, and it is not shown. Services that use it are\n" +
-			"restarted, as in an upgrade. If the new value does not work, the old instance keeps running, provided that both can run at once.",
+		Short: "Set the value of a secret, from standard input or a file",
+		Long: "Set the value of a secret, from standard input or a file. At a terminal, the command prompts for the value and does not echo it. Services that use the secret are\n" +
+			"restarted, as in an upgrade. If the new value does not work, the old instance keeps running, provided that the old and the new instance can run at the same time.",
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret set tls-key --file server.key --system shop",
 		Args:    c.Exact(1), ValidArgsFunction: c.Names,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -108,9 +108,9 @@ func (c Console) said(s api.SecretSet) string {
 	case s.Unchanged:
 		return fmt.Sprintf("%s has that value already.\n", s.Name)
 	case len(s.Services) == 0 && len(s.Ingresses) > 0:
-		return fmt.Sprintf("%s is changed. These ingresses get it without a restart: %s.\n", s.Name, strings.Join(s.Ingresses, ", "))
+		return fmt.Sprintf("%s is changed. These ingresses get the new value without a restart: %s.\n", s.Name, strings.Join(s.Ingresses, ", "))
 	case len(s.Services) == 0:
-		return fmt.Sprintf("%s is set. A model names it as secret.%s.\n", s.Name, s.Name)
+		return fmt.Sprintf("%s is set. A model refers to it as secret.%s.\n", s.Name, s.Name)
 	}
 	return c.hinted(fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", ")))
 }
@@ -119,7 +119,7 @@ func list(c Console) *cobra.Command {
 	system := ""
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the secrets of a system, without their values", Example: "  isonomia secret list\n  isonomia secret list --system shop",
-		Long: "List the secrets of a system, without their values: which services use each secret, and which workers could read it. Managers can read all.",
+		Long: "List the secrets of a system, without their values. The list shows which services use each secret, and which workers could read it. Managers can read all secrets.",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -152,7 +152,7 @@ func show(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NAME --reveal",
 		Short: "Print the value of a secret",
-		Long:  "Print the value of a secret as it was given. Each such request is recorded: see isonomia audit.",
+		Long:  "Print the value of a secret exactly as it was set. Each such request is recorded in the audit log: see isonomia audit.",
 		Example: "  isonomia secret show db-password --reveal\n" +
 			"  isonomia secret show tls-key --reveal --version 2 > old.key",
 		Args: c.Exact(1), ValidArgsFunction: c.Names,
@@ -173,7 +173,7 @@ func show(c Console) *cobra.Command {
 		},
 	}
 	c.Flag(cmd, &req.System)
-	cmd.Flags().BoolVar(&reveal, "reveal", false, "print it: everybody who sees your screen can read it")
+	cmd.Flags().BoolVar(&reveal, "reveal", false, "print the value, which everybody who sees your screen can then read")
 	cmd.Flags().Uint64Var(&req.Version, "version", 0, "`NUMBER` of the version (default: the newest)")
 	return cmd
 }

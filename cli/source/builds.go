@@ -38,7 +38,7 @@ func Build(members []api.Member, svc *config.Service, pkg config.Package, trees 
 				first = err
 			}
 			why, _, _ := strings.Cut(err.Error(), "\n")
-			notes = append(notes, fmt.Sprintf("%s cannot run on nodes with %s, because its build for them failed: %s. If it need not run there, write package = { %q = \"./%s\" }, with an entry for each system on which it may run",
+			notes = append(notes, fmt.Sprintf("service %s cannot run on nodes with %s, because its build for that platform failed: %s. If the service need not run on those nodes, write package = { %q = \"./%s\" }, with an entry for each platform on which it may run",
 				svc.Name, system, why, other(systems, system), pkg.Location))
 			continue
 		}

@@ -19,12 +19,12 @@ func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) 
 	all := systemsOf(members)
 	switch len(all) {
 	case 0:
-		return "", Invalid(config.Line(pkg.Range), "image of service %q: no node says which system it has", svc.Name)
+		return "", Invalid(config.Line(pkg.Range), "image of service %q: no node reports its platform (operating system and CPU architecture)", svc.Name)
 	case 1:
 		return all[0], nil
 	}
-	return "", &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: the nodes have different systems: %s", svc.Name, strings.Join(all, ", ")),
-		Hint: fmt.Sprintf("Write image = { %q = %q }, with one for each system on which the service may run.", all[0], pkg.Location)}
+	return "", &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: the nodes have different platforms: %s", svc.Name, strings.Join(all, ", ")),
+		Hint: fmt.Sprintf("Write image = { %q = %q }, with an entry for each platform on which the service may run.", all[0], pkg.Location)}
 }
 
 // ImageNotes returns warnings about volumes and ports that an image declares and its service does not configure.
@@ -35,7 +35,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 	notes = append(notes, volumeNotes(svc, said)...)
 	if len(said.Ports) > 0 && len(svc.Ports) == 0 && !svc.IsContainer() { // its system reaches every port of a container
 		number, _, _ := strings.Cut(said.Ports[0], "/")
-		notes = append(notes, fmt.Sprintf("nobody can call %s, whose image listens on port %s: port \"main\" { to = %s } gives it an address", svc.Name, number, number))
+		notes = append(notes, fmt.Sprintf("nobody can call service %s, although its image listens on port %s: add port \"main\" { to = %s } to give the service an address", svc.Name, number, number))
 	}
 	return notes
 }

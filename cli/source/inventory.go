@@ -29,7 +29,7 @@ const (
 // Generators run on this machine. Their output is sent with the model, so nodes never need to run them.
 func AddInventories(ctx context.Context, paths []string, src state.Source) error {
 	if len(paths) > maxInventories {
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--inventory is given %d times, and %d is the most", len(paths), maxInventories)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--inventory is given %d times, and the limit is %d", len(paths), maxInventories)}
 	}
 	room := config.MaxSourceBytes
 	for _, text := range src.Files {
@@ -77,7 +77,7 @@ func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]b
 	err = cmd.Run()
 	switch {
 	case ctx.Err() != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return nil, Invalid(path, "the inventory generator has not ended within %s", deadline)
+		return nil, Invalid(path, "the inventory generator did not finish within %s", deadline)
 	case out.cut:
 		return nil, Invalid(path, "the inventory generator prints more than %s", mebibytes(maxInventory))
 	case err != nil && complaint.kept.Len() > 0:

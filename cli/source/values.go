@@ -79,7 +79,7 @@ func addFile(src state.Source, path string) (string, error) {
 		as = strings.ToLower(path) // PROD.VARS.HCL
 	}
 	if !config.IsVarsFile(as) {
-		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: a file with values has a name that ends in .vars.hcl or .vars.hcl.json", path),
+		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: the name of a file with variable values must end in .vars.hcl or .vars.hcl.json", path),
 			Hint: "Rename the file. The suffix keeps it from being read as part of the model."}
 	}
 	raw, err := readFile(path, room(src))

@@ -22,12 +22,12 @@ func volumeNotes(svc *config.Service, said image.Config) []string {
 	}
 	switch {
 	case len(own) > 0 && svc.State == nil:
-		return []string{fmt.Sprintf("the data of %s in %s stay on their node and are in no snapshot: add state {} to the service to protect them", svc.Name, strings.Join(own, " and "))}
+		return []string{fmt.Sprintf("the data of %s in %s stays on its node and is in no snapshot: add state {} to the service to protect the data", svc.Name, strings.Join(own, " and "))}
 	case len(own) > 0 || svc.State == nil || !svc.State.Managed || svc.ReadsState():
 		return nil
 	case len(svc.Run.Launch.Writes()) > 0:
-		return []string{fmt.Sprintf("state {} of %s keeps only $STATE_DIRECTORY, not %s: a shared volume has its own state block, and a mount of the node is in no snapshot",
+		return []string{fmt.Sprintf("state {} of %s keeps only $STATE_DIRECTORY, not %s: a shared volume has its own state block, and a path mounted from the node is in no snapshot",
 			svc.Name, strings.Join(svc.Run.Launch.Writes(), " or "))}
 	}
-	return []string{fmt.Sprintf(`state {} of %s keeps only $STATE_DIRECTORY, because its image declares no volume. What it writes elsewhere is lost at each restart: add volume "data" { path = "/PATH/OF/ITS/DATA" }`, svc.Name)}
+	return []string{fmt.Sprintf(`state {} of %s keeps only $STATE_DIRECTORY, because its image declares no volume. What the service writes elsewhere is lost at each restart: add volume "data" { path = "/PATH/OF/ITS/DATA" }`, svc.Name)}
 }

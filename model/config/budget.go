@@ -10,7 +10,7 @@ import (
 // Budget bounds the work of all expressions of one plan together. The zero value is ready for use.
 type Budget = eval.Budget
 
-const limitHint = "Compute less in the model: write the result into a local or a file, or leave the work to the program."
+const limitHint = "The model computes too much. Write the result into a local value or a file, or let the service's program compute it."
 
 // bailout is the panic with which a Reporter ends work that cannot succeed. Each further problem could cost a search
 // for a similar name, and each further expression as much as the one that exceeded a limit.

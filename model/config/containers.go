@@ -30,7 +30,7 @@ func (p *parser) provides(d *serviceDecl, b block) {
 	m, known := types.Known(x.typ.text)
 	if !known || types.Runs(x.typ.text) {
 		guests := slices.DeleteFunc(Types(), types.Runs)
-		p.rep.fail(b.name.at, suggest.WayOut(x.typ.text, guests, ""), "%q is no type of service that runs in a container", x.typ.text)
+		p.rep.fail(b.name.at, suggest.WayOut(x.typ.text, guests, ""), "%q is not a type of service that runs in a container", x.typ.text)
 		return
 	}
 	if a := c.has("settings"); a != nil {
@@ -39,7 +39,7 @@ func (p *parser) provides(d *serviceDecl, b block) {
 		}
 	}
 	if m.Any {
-		p.rep.fail(b.name.at, "Give each service its settings.", "services of type %q have no container in common", x.typ.text)
+		p.rep.fail(b.name.at, "Put the settings into each service of this type instead.", "services of type %q have no container in common", x.typ.text)
 	}
 	d.provided = append(d.provided, x)
 }
@@ -59,7 +59,7 @@ func (p *parser) enterContainers() {
 		case named.text == "" && len(providers) == 0, d.badType:
 			continue
 		case named.text == "" && len(providers) > 1:
-			p.rep.fail(d.Range, fmt.Sprintf("Add container = %q to it.", providers[0]), "service %q could run in the containers of %s, and does not say where", d.Name, suggest.Listing(providers))
+			p.rep.fail(d.Range, fmt.Sprintf("Add container = %q to the service.", providers[0]), "service %q could run in the containers of %s, and does not say which to use", d.Name, suggest.Listing(providers))
 			continue
 		case named.text == "":
 			named = located{providers[0], d.Range}
@@ -75,7 +75,7 @@ func (p *parser) enterContainers() {
 // enter makes a service the guest of another.
 func enter(rep *Reporter, d, host *serviceDecl, at hcl.Range) {
 	if i := slices.IndexFunc(d.links, func(l link) bool { return l.alias.text == containerAlias && l.relation != "activates_after" }); i >= 0 {
-		rep.fail(d.links[i].alias.at, "Give it another alias.", "dep.%s of service %q is the service that provides its container", containerAlias, d.Name)
+		rep.fail(d.links[i].alias.at, "Give this dependency another alias.", "the alias dep.%s of service %q is reserved for the service that provides its container", containerAlias, d.Name)
 		return
 	}
 	l := link{relation: "depends_on", alias: located{containerAlias, at}, target: located{host.Name, at}}

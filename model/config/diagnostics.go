@@ -131,8 +131,8 @@ func (r *Reporter) Result() Diagnostics {
 	out := slices.CompactFunc(r.list, func(a, b Diagnostic) bool { return a.Subject == b.Subject && a.Summary == b.Summary })
 	r.redact(out)
 	if r.dropped > 0 {
-		out = append(out, Diagnostic{Severity: SeverityError, Summary: "there are more problems",
-			Hint: "Correct those above first; many of the others may come from them."})
+		out = append(out, Diagnostic{Severity: SeverityError, Summary: "there are more problems than are shown here",
+			Hint: "Correct the errors above first, because they may cause many of the others."})
 	}
 	return out
 }

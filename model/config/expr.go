@@ -108,7 +108,7 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 	rep := &Reporter{budget: scope.Budget}
 	defer func() {
 		if cause := recover(); cause != nil { // a panic in HCL must not crash one leader after another
-			rep.fail(expr.Range(), "Write the expression more simply, and report this.", "the expression cannot be evaluated: %v", cause)
+			rep.fail(expr.Range(), "Write the expression more simply, and report this error as a bug in Isonomia.", "the expression cannot be evaluated: %v", cause)
 			diags = rep.Result()
 		}
 	}()
@@ -298,11 +298,11 @@ type item struct {
 // text returns the item as a string. A value that is not known yet gives "" without an error.
 func (it item) text(rep *Reporter) (string, bool) {
 	if it.value.IsNull() {
-		rep.fail(it.at, "Give it a value, or leave it out.", "null where a string is needed")
+		rep.fail(it.at, "Write a value other than null, or leave the setting out.", "found null where a string is needed")
 		return "", false
 	}
 	if it.value.Type() != cty.DynamicPseudoType && !it.value.Type().IsPrimitiveType() {
-		rep.fail(it.at, kind.StringHint(it.value), "%s where a string is needed", kind.Of(it.value))
+		rep.fail(it.at, kind.StringHint(it.value), "found %s where a string is needed", kind.Of(it.value))
 		return "", false
 	}
 	if it.value.Type() == cty.Number && it.value.IsKnown() {
@@ -317,7 +317,7 @@ func (it item) text(rep *Reporter) (string, bool) {
 	if text := s.AsString(); !strings.Contains(text, "\x00") {
 		return text, true
 	}
-	rep.fail(it.at, "A program cannot be given that character: leave it out.", "a string with a zero character")
+	rep.fail(it.at, "Remove the zero character (NUL), because it cannot be passed to a program.", "the string contains a zero character (NUL)")
 	return "", false
 }
 
@@ -345,7 +345,7 @@ func saneNumber(v cty.Value, expr hcl.Expression, rep *Reporter) bool {
 		return true
 	}
 	if f := v.AsBigFloat(); f.IsInf() || f.Cmp(big.NewFloat(1e30)) > 0 || f.Cmp(big.NewFloat(-1e30)) < 0 || f.MantExp(nil) < -100 {
-		rep.fail(expr.Range(), "Write a number that a program would understand.", "the number is too large or too small")
+		rep.fail(expr.Range(), "Write a number of ordinary size, with fewer digits or a smaller exponent.", "the number is too large or too small")
 		return false
 	}
 	return true
@@ -355,7 +355,7 @@ func saneNumber(v cty.Value, expr hcl.Expression, rep *Reporter) bool {
 type need struct{ what, hint string }
 
 var (
-	listOfStrings = need{"a list of strings", `Write it in brackets: ["bin/web", "--verbose"].`}
+	listOfStrings = need{"a list of strings", `Write the list in brackets: ["bin/web", "--verbose"].`}
 	mapOfStrings  = need{"a map of strings", `Write it as { NAME = VALUE, ... }.`}
 )
 
@@ -426,7 +426,7 @@ func objectItems(object *hclsyntax.ObjectConsExpr, ctx *hcl.EvalContext, rep *Re
 			continue
 		}
 		if before, twice := seen[name]; twice {
-			rep.add(Diagnostic{Summary: fmt.Sprintf("%q is set twice", name), Hint: "Remove one of the two.",
+			rep.add(Diagnostic{Summary: fmt.Sprintf("%q is set twice", name), Hint: "Remove one of the two definitions.",
 				Subject: toRange(it.KeyExpr.Range()), Related: []Range{Noted(before, "the first")}})
 			continue
 		}
@@ -498,7 +498,7 @@ func (n names) checkAll(references []hcl.Traversal, rep *Reporter) {
 			n.checkSecret(path, rep)
 		case "package":
 			if len(path) < 2 { // checkPackages reports unknown packages
-				rep.fail(path[0].at, `Write its name out: package.tools, or package["tools"].`, "the name of the package is missing")
+				rep.fail(path[0].at, `Write the package's name literally: package.tools, or package["tools"].`, "the name of the package is missing")
 			}
 		default:
 			n.unknownRoot(path[0], rep)
@@ -511,7 +511,7 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 	if n.files {
 		extra = []string{"files"}
 	} else if len(path) > 1 && path[1].name == "files" {
-		rep.fail(path[1].at, `Add files = { "web.conf" = template("web.conf") } to its run block.`, "service %q is given no files", n.service)
+		rep.fail(path[1].at, `Add files = { "web.conf" = template("web.conf") } to the service's run block.`, "service %q has no files in its run block, so self.files does not exist", n.service)
 		return
 	}
 	if n.state {
@@ -520,13 +520,13 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 	if n.index {
 		extra = append(extra, selfIndex)
 	} else if len(path) > 1 && path[1].name == selfIndex {
-		rep.fail(path[1].at, "Add per_node = 2, or remove self.index.", "service %q has no per_node, and so no index", n.service)
+		rep.fail(path[1].at, "Add per_node = 2, or remove self.index.", "service %q has no per_node, so self.index does not exist", n.service)
 		return
 	}
 	if n.credentials {
 		extra = append(extra, "credentials")
 	} else if len(path) > 1 && path[1].name == "credentials" {
-		rep.fail(path[1].at, `Name them in its run block: secrets = ["tls-key"].`, "service %q is given no secrets as files", n.service)
+		rep.fail(path[1].at, `List the secrets in the service's run block: secrets = ["tls-key"].`, "service %q is given no secrets as files, so self.credentials does not exist", n.service)
 		return
 	}
 	n.checkInstance(path, 1, fmt.Sprintf("service %q", n.service), depNames{service: n.service, ports: n.ports, ids: n.ids}, extra, rep)
@@ -536,7 +536,7 @@ func (n names) unknownRoot(root step, rep *Reporter) {
 	if namedRoot(root, rep) {
 		return
 	}
-	hint := `Expressions know "self", "dep", "node", "secret", "package", "var" and "local". A text needs quotes.`
+	hint := `An expression can refer to "self", "dep", "node", "secret", "package", "var" and "local". Put a literal string in quotes.`
 	if _, ok := n.deps[root.name]; ok {
 		hint = fmt.Sprintf("Did you mean dep.%s?", root.name)
 	} else if s := suggest.Name(root.name, rootNames()); s != "" {
@@ -564,7 +564,7 @@ func (n names) checkDep(path []step, rep *Reporter) {
 	case !ok:
 		rep.fail(path[1].at, n.depHint(alias), "service %q has no dependency %q", n.service, alias)
 	case d.empty && (len(path) < 3 || path[2].name != "all"):
-		rep.fail(path[1].at, "Look at where it is placed, or ask for dep."+alias+".all, which may be empty.", "dependency %q has no instance", alias)
+		rep.fail(path[1].at, "Check why the dependency is placed on no node, or use dep."+alias+".all, which may be empty.", "dependency %q has no instance", alias)
 	case !d.empty:
 		n.checkInstance(path, 2, fmt.Sprintf("dependency %q (service %q)", alias, d.service), d, []string{"all"}, rep)
 	}
@@ -577,7 +577,7 @@ func (n names) depHint(alias string) string {
 		}
 	}
 	if s := suggest.Name(alias, state.SortedKeys(n.deps)); s != "" || !n.others[alias] {
-		return suggest.WayOut(alias, state.SortedKeys(n.deps), fmt.Sprintf("Add it to depends_on or connects_to of service %q.", n.service))
+		return suggest.WayOut(alias, state.SortedKeys(n.deps), fmt.Sprintf("Add the dependency to depends_on or connects_to of service %q.", n.service))
 	}
 	return fmt.Sprintf("Add %q to depends_on or connects_to of service %q.", alias, n.service)
 }
@@ -593,7 +593,7 @@ func (n names) checkInstance(path []step, i int, what string, d depNames, extra 
 	case s.name == "id":
 		if len(path) > i+1 && !d.unknown && !slices.Contains(d.ids, path[i+1].name) {
 			id := path[i+1]
-			rep.fail(id.at, suggest.WayOut(id.name, d.ids, fmt.Sprintf("Add ids = [%q] to service %q.", id.name, d.service)), "service %q has no number of %q", d.service, id.name)
+			rep.fail(id.at, suggest.WayOut(id.name, d.ids, fmt.Sprintf("Add ids = [%q] to service %q.", id.name, d.service)), "service %q has no number from the ids range %q", d.service, id.name)
 		}
 	case !slices.Contains(known, s.name):
 		if !d.open {
@@ -614,7 +614,7 @@ func (n names) checkNode(path []step, rep *Reporter) {
 		return
 	}
 	known := append([]string{"name"}, n.attrs...)
-	rep.fail(path[1].at, suggest.WayOut(path[1].name, known, "")+fmt.Sprintf(" Or give it one: node %q { properties = { %s = ... } }.", n.placed, path[1].name),
+	rep.fail(path[1].at, suggest.WayOut(path[1].name, known, "")+fmt.Sprintf(" Or give the node this attribute: node %q { properties = { %s = ... } }.", n.placed, path[1].name),
 		"node %q has no attribute %q", n.placed, path[1].name)
 }
 

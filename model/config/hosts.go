@@ -16,16 +16,16 @@ func CanonicalHost(text string) (string, error) {
 	name, wildcard := strings.CutPrefix(strings.TrimSuffix(text, "."), "*.")
 	switch {
 	case len(name) > maxHostText:
-		return "", errors.New("it is too long")
+		return "", errors.New("the host name is too long")
 	case strings.ContainsAny(name, ":/"):
-		return "", errors.New("it has a scheme, a port or a path")
+		return "", errors.New("a host name cannot have a scheme, a port or a path")
 	case strings.Contains(name, "*"):
-		return "", errors.New("a * can stand only for the whole first label")
+		return "", errors.New("a wildcard * can stand only for the whole first label of a host name")
 	}
 	// Browsers accept hyphens in the third and fourth place, as in pr--1.example.org.
 	name, err := idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(name)
 	if dotted := "." + name + "."; err != nil || strings.Contains(dotted, "..") || strings.Contains(dotted, ".-") || strings.Contains(dotted, "-.") {
-		return "", errors.New("a name has up to 253 characters, in labels of 1 to 63 letters, digits and inner hyphens")
+		return "", errors.New("a host name has up to 253 characters, in labels of 1 to 63 letters, digits and inner hyphens")
 	}
 	if wildcard {
 		name = "*." + name
@@ -52,7 +52,7 @@ func (r *reader) networks(a *attribute) (out []string) {
 		case x.text == everyNetwork:
 			out = append(out, "0.0.0.0/0", "::/0")
 		case err != nil || network.Addr().Is4In6():
-			r.rep.fail(x.at, `Write "192.0.2.7", "10.0.0.0/8", "2001:db8::/32" or "all".`, "%q is no IP address and no network", x.text)
+			r.rep.fail(x.at, `Write "192.0.2.7", "10.0.0.0/8", "2001:db8::/32" or "all".`, "%q is neither an IP address nor a network", x.text)
 		default:
 			out = append(out, network.Masked().String())
 		}

@@ -43,24 +43,24 @@ func (p *parser) readInventories() {
 		var nodes []inventoryNode
 		err := dec.Decode(&nodes)
 		if err == nil && dec.More() {
-			err = fmt.Errorf("there is something after its end")
+			err = fmt.Errorf("there is more text after the end of the JSON value")
 		}
 		if wrong, ok := errors.AsType[*json.SyntaxError](err); ok {
 			at.Start.Line += bytes.Count(p.src.Files[name][:max(wrong.Offset-1, 0)], []byte("\n"))
 			at.End = at.Start
 		}
 		if err != nil {
-			p.rep.fail(at, `Print [{"name": "n1", "attributes": {"zone": "a"}}], as isonomia infrastructure --json does.`, "the inventory is not the JSON expected: %v", err)
+			p.rep.fail(at, `An inventory must be JSON of the form [{"name": "n1", "attributes": {"zone": "a"}}], as isonomia infrastructure --json prints it.`, "the inventory is not JSON of the expected form: %v", err)
 			continue
 		}
 		if len(nodes) > state.MaxNodes {
-			p.rep.fail(at, "Leave those out that are no members.", "the inventory has %d nodes, more than %d", len(nodes), state.MaxNodes)
+			p.rep.fail(at, "Leave the machines that are not members of the cluster out of the inventory.", "the inventory has %d nodes, more than %d", len(nodes), state.MaxNodes)
 			continue
 		}
 		seen := map[string]bool{}
 		for _, n := range nodes {
 			if seen[n.Name] {
-				p.rep.fail(at, "Print each node once.", "the inventory has node %q twice", n.Name)
+				p.rep.fail(at, "List each node only once in the inventory.", "the inventory has node %q twice", n.Name)
 				continue
 			}
 			seen[n.Name] = true
@@ -74,7 +74,7 @@ func (p *parser) inventoryNode(n inventoryNode, at hcl.Range) {
 		return
 	}
 	if len(n.Attributes) > maxAttributes || len(n.Containers) > maxAttributes {
-		p.rep.fail(at, "Leave out attributes that nobody uses.", "the inventory has more than %d attributes or containers of node %q", maxAttributes, n.Name)
+		p.rep.fail(at, "Leave attributes that no model uses out of the inventory.", "the inventory has more than %d attributes or containers of node %q", maxAttributes, n.Name)
 		return
 	}
 	d := p.model.Inventory[n.Name]
@@ -107,7 +107,7 @@ func inventoryValue(rep *Reporter, into map[string]string, node, key string, v a
 	switch v := v.(type) {
 	case string:
 		if strings.Contains(v, "\x00") {
-			rep.fail(at, "A program cannot be given that character: leave it out.", "%s of node %q has a zero character", key, node)
+			rep.fail(at, "Remove the zero character (NUL), because it cannot be passed to a program.", "%s of node %q contains a zero character (NUL)", key, node)
 			return
 		}
 		into[key] = v
@@ -117,7 +117,7 @@ func inventoryValue(rep *Reporter, into map[string]string, node, key string, v a
 		into[key] = fmt.Sprint(v)
 	case nil:
 	default:
-		rep.fail(at, "Make one text of it.", "%s of node %q is a list or an object, and must be a text, a number or a boolean", key, node)
+		rep.fail(at, "Write the value as a single string.", "%s of node %q is a list or an object, but must be a string, a number or a boolean", key, node)
 	}
 }
 
@@ -126,6 +126,6 @@ func checkProperty(rep *Reporter, name located) bool {
 	if name.text != "name" && hclsyntax.ValidIdentifier(name.text) {
 		return true
 	}
-	rep.fail(name.at, `Use letters, digits, hyphens and underscores, and not "name", which every node has.`, "%q cannot be a property of a node", name.text)
+	rep.fail(name.at, `Use letters, digits, hyphens and underscores. The property "name" is reserved, because every node has it.`, "%q cannot be a property of a node", name.text)
 	return false
 }

@@ -30,7 +30,7 @@ func invisibleHint(rest []byte) string {
 	}
 	switch c, _ := utf8.DecodeRune(rest); {
 	case c == '\ufeff':
-		return "Remove the byte order mark here. Joining two files leaves one."
+		return "Remove the byte order mark here. Such a mark is often left when two files are concatenated."
 	case c >= utf8.RuneSelf && unicode.In(c, unicode.Z, unicode.Cf):
 		return fmt.Sprintf("Replace the invisible character %U here by an ordinary space.", c)
 	}

@@ -19,7 +19,7 @@ func (p *parser) orderJobs() {
 		case d.Type == types.Job:
 			p.checkJob(d)
 		case len(d.before) > 0 && !d.badType:
-			p.rep.fail(d.before[0].at, `Make it of type = "job", or write activates_after in the other service.`, "service %q has the attribute before, which is only for jobs", d.Name)
+			p.rep.fail(d.before[0].at, `Give the service type = "job", or write activates_after in the other service instead.`, "service %q has the attribute before, which is only for jobs", d.Name)
 		}
 	}
 	for _, name := range state.SortedKeys(p.services) {
@@ -30,15 +30,15 @@ func (p *parser) orderJobs() {
 func (p *parser) checkJob(d *serviceDecl) {
 	switch {
 	case d.All || d.Instances > 1:
-		p.rep.fail(d.instancesAt, "Remove instances.", "job %q has more than one instance, and a job runs once", d.Name)
+		p.rep.fail(d.instancesAt, "Remove instances.", "job %q has more than one instance, but a job runs only once", d.Name)
 	case d.State != nil && d.State.Managed:
-		p.rep.fail(d.stateAt, "Keep the data in a service of their own, which the job depends on.", "job %q has managed state", d.Name)
+		p.rep.fail(d.stateAt, "Keep the data in a separate service, and make the job depend on that service.", "job %q has managed state, which a job cannot have", d.Name)
 	}
 	for _, s := range d.before {
 		target := p.services[s.text]
 		if target == nil {
 			others := slices.DeleteFunc(p.serviceNames(), func(name string) bool { return name == d.Name })
-			p.rep.fail(s.at, suggest.WayOut(s.text, others, "Remove it."), "there is no service %q", s.text)
+			p.rep.fail(s.at, suggest.WayOut(s.text, others, "Remove the name from before."), "there is no service %q", s.text)
 			continue
 		}
 		target.links = append(target.links, link{relation: "activates_after", alias: located{d.Name, s.at}, target: located{d.Name, s.at}})

@@ -74,12 +74,12 @@ func (p *parser) localsOf(b block, into map[string]*localValue) {
 	for _, name := range state.SortedKeys(c.attrs) {
 		a := c.attrs[name]
 		if before := into[name]; before != nil {
-			p.rep.add(Diagnostic{Summary: fmt.Sprintf("local.%s is set twice", name), Hint: "Rename or remove one of the two.", Subject: toRange(a.nameAt),
+			p.rep.add(Diagnostic{Summary: fmt.Sprintf("local.%s is set twice", name), Hint: "Rename or remove one of the two definitions.", Subject: toRange(a.nameAt),
 				Related: []Range{Noted(before.at, "the first")}})
 			continue
 		}
 		if len(into) == maxLocals {
-			p.rep.fail(a.nameAt, "Write values where they are used.", "there are more than %d locals", maxLocals)
+			p.rep.fail(a.nameAt, "Use fewer locals, and write their values directly where they are used.", "there are more than %d locals", maxLocals)
 			return
 		}
 		into[name] = &localValue{name: name, at: a.nameAt, expr: a.expr}
@@ -153,7 +153,7 @@ func (n *named) resolve(l *localValue) {
 	if l.resolving {
 		l.bad = true
 		from := slices.Index(n.under, l.name)
-		n.read.rep.fail(l.at, "Write one of the values out.", "local.%s refers to itself: %s", l.name, strings.Join(append(slices.Clone(n.under[from:]), l.name), " -> "))
+		n.read.rep.fail(l.at, "Break the cycle: give one of these locals a literal value.", "local.%s refers to itself: %s", l.name, strings.Join(append(slices.Clone(n.under[from:]), l.name), " -> "))
 		return
 	}
 	outer, before := n.nodes, n.read.rep.count()
@@ -173,7 +173,7 @@ func (n *named) resolve(l *localValue) {
 	}
 	v, ok := evaluated(l.expr, newContext(nil), n.read.rep)
 	if ok && limits.Size(v) > maxNamedValue {
-		n.read.rep.fail(l.at, "Put large data into a package.", "local.%s has more than %d KB", l.name, maxNamedValue>>10)
+		n.read.rep.fail(l.at, "Put large data into a package instead of the model.", "local.%s has more than %d KB", l.name, maxNamedValue>>10)
 		return
 	}
 	l.constant, l.constValue, l.bad = true, v, !ok
@@ -191,7 +191,7 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 	}
 	rep := n.read.rep
 	if len(path) < 2 {
-		rep.fail(path[0].at, fmt.Sprintf("Write %s.NAME.", root), "%s is no value by itself", root)
+		rep.fail(path[0].at, fmt.Sprintf("Write %s.NAME.", root), "%s cannot be used as a value without a name after it", root)
 		return e
 	}
 	name := path[1]
@@ -221,7 +221,7 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 		return n.within(l.constValue, e)
 	}
 	if n.nodes += l.nodes; n.nodes > maxNamedNodes {
-		rep.fail(e.SrcRange, "Use fewer locals in each other.", "the expression becomes too long here: more than %d parts", maxNamedNodes)
+		rep.fail(e.SrcRange, "Use fewer locals that refer to other locals.", "the expression becomes too long here once its locals are expanded: more than %d parts", maxNamedNodes)
 		return e
 	}
 	rep.spend(e.SrcRange, l.nodes)
@@ -279,7 +279,7 @@ func (n *named) in(e hclsyntax.Expression) hclsyntax.Expression {
 	}
 	n.nodes++
 	if n.depth++; n.depth > maxNamedDepth {
-		n.read.rep.exceeded(e.Range(), fmt.Errorf("locals refer to each other too deeply: more than %d parts inside each other", maxNamedDepth))
+		n.read.rep.exceeded(e.Range(), fmt.Errorf("locals refer to each other too deeply: more than %d levels of nesting", maxNamedDepth))
 	}
 	defer func() { n.depth-- }()
 	switch e := e.(type) {

@@ -23,10 +23,10 @@ func checkNix(p *parser, d *serviceDecl) {
 	own, used := slices.ContainsFunc(d.Packages, Package.InNixStore), slices.ContainsFunc(d.Uses, hasClosure)
 	switch {
 	case d.Build != nil && (own || slices.ContainsFunc(d.Build.Uses, hasClosure)):
-		p.rep.fail(d.Build.Range, "Build it with Nix, and give the result as its package.", "the build of service %q cannot use a Nix store path", d.Name)
+		p.rep.fail(d.Build.Range, "Build the service with Nix, and give the result as the service's package.", "the build of service %q cannot use a Nix store path", d.Name)
 	case !own && !used:
 	case d.HasImage() || d.Type == types.SystemdUnit:
-		p.rep.fail(d.Range, `Make it a service of type = "process" with a package.`, "service %q cannot use a Nix store path: images and units of systemd do not see the closure", d.Name)
+		p.rep.fail(d.Range, `Use a service of type = "process" with a package instead.`, "service %q cannot use a Nix store path: images and systemd units cannot see the path's Nix closure", d.Name)
 	case d.Run != nil:
 		d.Run.Launch.Nix = true
 	}

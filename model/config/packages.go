@@ -86,13 +86,13 @@ func checkPackages(p *parser) {
 	for _, name := range all {
 		switch d := p.services[name]; {
 		case len(d.Packages) == 0:
-			p.rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", with its files.`, name), "service %q is a package and has no files", name)
+			p.rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", naming the directory with the package's files.`, name), "service %q is a package and has no files", name)
 		case d.instancesAt == d.Range: // it does not say how many
 			d.All, d.Instances = !uses[name] || p.model.isServed(name), 0
 		}
 	}
 	if _, around := p.model.BuildOrder(); around != nil {
-		p.rep.fail(around.Range, "Build one of them without the other.", "package %q is built with itself", around.Name)
+		p.rep.fail(around.Range, "Break the cycle: build one of these packages without using the other.", "the build of package %q depends on that package itself", around.Name)
 	}
 }
 
@@ -116,7 +116,7 @@ func checkUsed(p *parser, used []step, packages []string) []string {
 		if d := p.services[s.name]; d == nil || d.Type != types.Package {
 			hint := suggest.WayOut(s.name, packages, fmt.Sprintf(`Add service %q { type = "package" }.`, s.name))
 			if d != nil && !d.badType {
-				hint = fmt.Sprintf(`Service %q has another type. Put the files that both need into a service of type = "package".`, s.name)
+				hint = fmt.Sprintf(`Service %q is not a package. Put the files that both services need into a service of type = "package".`, s.name)
 			}
 			p.rep.fail(s.at, hint, "there is no package %q", s.name)
 			continue

@@ -35,7 +35,7 @@ func Parse(src state.Source, known Known) (m *Model, diags Diagnostics) {
 	defer func() {
 		if cause := recover(); cause != nil { // a panic in HCL must not crash one leader after another
 			m, diags = nil, Diagnostics{{Severity: SeverityError, Summary: fmt.Sprintf("the model cannot be read: %v", cause),
-				Hint: "Simplify the latest change, and report this."}}
+				Hint: "Simplify your latest change to the model, and report this error as a bug in Isonomia."}}
 		}
 	}()
 	return parseSource(src, known)
@@ -101,7 +101,7 @@ func readFiles(src state.Source, rep *Reporter) []*hcl.File {
 		total += len(text)
 	}
 	if total > MaxSourceBytes {
-		rep.fail(NoRange, "Put data and programs into packages.", "the model has %d bytes; the limit is %d", total, MaxSourceBytes)
+		rep.fail(NoRange, "Put data and programs into packages instead of the model's files.", "the model has %d bytes; the limit is %d", total, MaxSourceBytes)
 		return nil
 	}
 	var files []*hcl.File
@@ -111,7 +111,7 @@ func readFiles(src state.Source, rep *Reporter) []*hcl.File {
 		}
 	}
 	if len(files) == 0 {
-		rep.fail(NoRange, "Write services.hcl, or give the directory that holds the model.", "there is no model: no *.hcl or *.hcl.json file")
+		rep.fail(NoRange, "Create services.hcl, or give the directory that contains the model.", "there is no model: no *.hcl or *.hcl.json file")
 	}
 	return files
 }
@@ -197,7 +197,7 @@ func (p *parser) decode(files []*hcl.File) {
 			services++
 		}
 		if services > MaxServices {
-			p.rep.fail(b.at, "Split it into several systems.", "the model has more than %d services", MaxServices)
+			p.rep.fail(b.at, "Split the model into several systems.", "the model has more than %d services", MaxServices)
 			return
 		}
 	}
@@ -225,7 +225,7 @@ func (p *parser) system(a *attribute) {
 	switch {
 	case !ok:
 	case p.model.System != "":
-		p.rep.fail(a.nameAt, "Remove one of the two.", "the model names its system twice")
+		p.rep.fail(a.nameAt, "Remove one of the two definitions.", "the model sets the name of its system twice")
 	case !state.ValidSystem(name):
 		p.rep.fail(a.expr.Range(), NameHint, "%q cannot be the name of a system", name)
 	default:
@@ -244,9 +244,9 @@ func firstOf(rep *Reporter, seen map[string]hcl.Range, b block, what string) boo
 		seen[what] = b.at
 		return true
 	}
-	hint := "Put both into one block."
+	hint := "Merge the two blocks into one block."
 	if b.name.text != "" && b.kind != "ids" {
-		hint = "Rename or remove one of the two."
+		hint = "Rename or remove one of the two definitions."
 	}
 	rep.add(Diagnostic{Summary: fmt.Sprintf("%s is there twice", what), Hint: hint, Subject: toRange(b.at),
 		Related: []Range{Noted(before, "the first")}})
@@ -270,7 +270,7 @@ func checkName(rep *Reporter, what string, name located) bool {
 }
 
 // NameHint says which names are valid.
-const NameHint = "A name is 1 to 63 characters: a to z, 0 to 9 and, inside, hyphens."
+const NameHint = "A name has 1 to 63 characters: a to z, 0 to 9 and hyphens. It cannot begin or end with a hyphen."
 
 // nearestName turns an invalid name into a valid one, or returns "" if nobody would recognise the result.
 func nearestName(s string) string {

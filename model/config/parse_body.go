@@ -169,14 +169,14 @@ func (r *reader) stray(s schema, name string, at hcl.Range, isBlock bool) {
 	case isBlock && slices.Contains(s.attrs, name):
 		r.rep.fail(at, fmt.Sprintf("Write %s = ...", name), "%s is an attribute, not a block", name)
 	case s.what == "state" && slices.Contains(serverAttributes, name):
-		r.rep.fail(at, `Write it beside type = "postgresql". For snapshots on other nodes, write copies.`, "state has no %s %q", kind, name)
+		r.rep.fail(at, `Move this setting to the service block, beside type = "postgresql". To store snapshots on other nodes, write copies.`, "state has no %s %q", kind, name)
 	case blockKnown && label != "":
 		r.rep.fail(at, fmt.Sprintf("Write %s %q { ... }.", name, label), "%s is a block, not an attribute", name)
 	case blockKnown:
 		r.rep.fail(at, fmt.Sprintf("Write %s { ... }.", name), "%s is a block, not an attribute", name)
 	default:
 		known := slices.Concat(s.attrs, state.SortedKeys(s.blocks))
-		r.rep.fail(at, suggest.WayOut(name, known, "Remove it: only NAME = VALUE may stand here."), "%s has no %s %q", s.what, kind, name)
+		r.rep.fail(at, suggest.WayOut(name, known, "Remove this item: only lines of the form NAME = VALUE are allowed here."), "%s has no %s %q", s.what, kind, name)
 	}
 }
 
@@ -204,7 +204,7 @@ func fromHCL(d *hcl.Diagnostic) Diagnostic {
 	switch {
 	case out.Hint != "":
 	case strings.HasSuffix(out.Subject.File, ".json"):
-		out.Hint = "Correct the JSON here: names and texts in double quotes, commas between members and none after the last."
+		out.Hint = "Correct the JSON here: put names and strings in double quotes, and a comma between members but not after the last member."
 	default:
 		out.Hint = hclHint(d.Summary)
 	}
@@ -224,33 +224,33 @@ func lowerFirst(s string) string {
 // hclHint returns a hint for the library's usual errors, by words of their summaries.
 func hclHint(summary string) string {
 	for _, h := range []struct{ word, hint string }{
-		{"redefined", "Remove one of the two."},
-		{"Duplicate", "Remove one of the two."},
+		{"redefined", "Remove one of the two definitions."},
+		{"Duplicate", "Remove one of the two definitions."},
 		{"Unclosed configuration", "Add the missing closing brace: }."},
-		{"Unclosed template", "Close it with }, or write $${ for the two characters ${ themselves."},
+		{"Unclosed template", "Close the interpolation with }, or write $${ for the literal characters ${."},
 		{"Unterminated template", `Add the closing quote: ".`},
 		{"Invalid multi-line string", `Add the closing quote: ". Text of several lines is written as <<EOT ... EOT.`},
-		{"Unterminated", "Close what is opened here."},
+		{"Unterminated", "Add the closing quote or bracket for what is opened here."},
 		{"Missing newline", "Begin a new line here."},
 		{"Missing item separator", "Put a comma here: [a, b]."},
 		{"Missing attribute separator", "Put a comma or a new line here: { a = 1, b = 2 }."},
 		{"Invalid character encoding", "Save the file as UTF-8."},
-		{"Invalid escape", `Write \\ for a backslash itself.`},
+		{"Invalid escape", `Write \\ for a literal backslash.`},
 		{"Invalid block definition", `Write KIND "NAME" { ... } with the brace on the same line, or NAME = VALUE.`},
 		{"rgument or block definition required", `Write NAME = VALUE or KIND "NAME" { ... }.`},
 		{"Invalid argument name", "Write the name without quotes: NAME = VALUE."},
-		{"Unsupported attribute", "Use an attribute that it has."},
-		{"index", "Use an element that it has."},
+		{"Unsupported attribute", "Use an attribute that the object has."},
+		{"index", "Use an index or key that exists in the list or map."},
 		{"function", "Write FUNCTION(ARGUMENT, ...)."},
-		{"conditional", "Make both results of one type."},
+		{"conditional", "Make both results of the conditional expression the same type."},
 		{"condition", "Give a condition that is true or false."},
-		{"Iteration", "Loop over a list or a map."},
-		{"template interpolation", "Make a string of it first, as join(...) and jsonencode(...) do."},
-		{"operand", "Use values that the operator can work on."},
+		{"Iteration", "A for expression can loop only over a list or a map."},
+		{"template interpolation", "Convert the value to a string first, for example with join(...) or jsonencode(...)."},
+		{"operand", "Use operands of a type that the operator accepts."},
 	} {
 		if strings.Contains(summary, h.word) {
 			return h.hint
 		}
 	}
-	return `Correct the syntax here: NAME = VALUE, KIND "NAME" { ... }, texts in double quotes, lists in brackets.`
+	return `Correct the syntax here: NAME = VALUE, KIND "NAME" { ... }, strings in double quotes, lists in brackets.`
 }

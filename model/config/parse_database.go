@@ -11,7 +11,7 @@ func (r *reader) database(d *serviceDecl, a *attribute) {
 	switch engine := r.oneOf(a, all, "", "database cannot be %q"); {
 	case engine == "" || d.badType:
 	case !d.HasImage() || d.Type != types.Process:
-		r.rep.fail(a.nameAt, imageHint, "service %q has database, which is only for a server in an image", d.Name)
+		r.rep.fail(a.nameAt, imageHint, "service %q has the attribute database, which is only for a database server that runs from an image", d.Name)
 	default:
 		d.Run.Launch.Database = state.Engine(engine)
 	}

@@ -42,11 +42,11 @@ func (r *reader) timetable(d *OnDemand, c content) {
 	d.Every, d.Schedule = r.durationOf(c.has("every"), time.Second, longest, 0), r.schedule(c.has("schedule"))
 	d.Queue = r.oneOf(c.has("overlap"), []string{"skip", "queue"}, "", "overlap cannot be %q") == "queue"
 	if a := c.has("every"); a != nil && d.Schedule != "" {
-		r.rep.fail(a.expr.Range(), "Remove one of them.", "a service has either schedule or every")
+		r.rep.fail(a.expr.Range(), "Remove either schedule or every.", "a service has either schedule or every, but cannot have both")
 	}
 	if a := c.has("time_zone"); a != nil {
 		if d.TimeZone = r.timeZone(a); c.has("schedule") == nil && c.has("every") == nil {
-			r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "time_zone is for schedule or every, and there is neither")
+			r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove time_zone.`, "time_zone applies only to schedule or every, and neither is set")
 		}
 	}
 }
@@ -70,7 +70,7 @@ func zoneHint(wrong string) string {
 		meant = names[i]
 	}
 	if meant == "" || strings.ContainsAny(wrong, "0123456789") { // Etc/GMT+2 is two hours behind UTC
-		return `Write an IANA name, such as "Europe/Berlin" or "America/New_York".`
+		return `Write an IANA time zone name, such as "Europe/Berlin" or "America/New_York".`
 	}
 	return "Did you mean " + strconv.Quote(meant) + "?"
 }
@@ -81,15 +81,15 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap"), c.has("time_zone")); {
 	case a == nil || d.badType:
 	case a.name == "overlap", a.name == "time_zone" && d.OnDemand == nil:
-		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "service %q has %s and no schedule", d.Name, a.name)
+		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove this attribute.`, "service %q has %s and no schedule", d.Name, a.name)
 	case !types.Runs(d.Type):
-		r.rep.fail(a.nameAt, `Remove it. For snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
+		r.rep.fail(a.nameAt, `Remove this attribute. To schedule snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
-		r.rep.fail(a.nameAt, "Remove the block, or move it there.", "service %q has %s beside an on_demand block", d.Name, a.name)
+		r.rep.fail(a.nameAt, "Remove the on_demand block, or move this attribute into that block.", "service %q has %s beside an on_demand block", d.Name, a.name)
 	case d.All || d.Instances > 1:
-		r.rep.fail(d.instancesAt, "Remove instances.", "service %q has %s and more than one instance, and one node does each run", d.Name, a.name)
+		r.rep.fail(d.instancesAt, "Remove instances.", "service %q has %s and more than one instance, but each scheduled run happens on only one node", d.Name, a.name)
 	case len(d.before) > 0:
-		r.rep.fail(a.nameAt, "Make two jobs of it.", "job %q has %s and before: it runs either at given times or in deployments", d.Name, a.name)
+		r.rep.fail(a.nameAt, "Split the job into two jobs: a scheduled job, and a job with before.", "job %q has both %s and before, but a job runs either at given times or in deployments", d.Name, a.name)
 	default:
 		d.OnDemand = &OnDemand{Idle: defaultIdle, Range: a.nameAt}
 		r.timetable(d.OnDemand, c)
@@ -110,12 +110,12 @@ func (p *parser) accept(port *Port, c content) {
 	a := c.has("accept")
 	if a == nil {
 		if b := c.has("at_once"); b != nil {
-			p.rep.fail(b.expr.Range(), `Add accept = "nowait", or remove it.`, "at_once is for a port with a process for each connection")
+			p.rep.fail(b.expr.Range(), `Add accept = "nowait", or remove at_once.`, "at_once is only for a port that starts a process for each connection")
 		}
 		return
 	}
 	if b := c.has("listen"); b != nil {
-		p.rep.fail(b.expr.Range(), "Remove one of them.", "a port has either accept or listen")
+		p.rep.fail(b.expr.Range(), "Remove either accept or listen.", "a port has either accept or listen, but cannot have both")
 	}
 	port.Handed = true
 	if port.Accept = p.read.oneOf(a, []string{state.AcceptWait, "nowait"}, "", "accept cannot be %q"); port.Accept == "nowait" {
@@ -130,7 +130,7 @@ func (p *parser) checkAccept(d *serviceDecl) {
 			continue
 		}
 		if len(d.Ports) > 1 {
-			p.rep.fail(port.Range, `Use listen = "fds", or make two services of it.`, "service %q has several ports, and port %q is its standard input", d.Name, port.Name)
+			p.rep.fail(port.Range, `Use listen = "fds", or split the service into two services.`, "service %q has several ports, but port %q uses accept, which passes a single socket as standard input", d.Name, port.Name)
 		}
 		d.Run.Launch.Accept = port.Accept
 		if d.OnDemand == nil {
@@ -146,7 +146,7 @@ func (r *reader) schedule(a *attribute) string {
 		return ""
 	}
 	if _, err := schedule.Parse(text); err != nil {
-		r.rep.fail(a.expr.Range(), `Write minute, hour, day of the month, month and day of the week: "30 3 * * mon-fri".`, "schedule = %q is no timetable: %v", text, err)
+		r.rep.fail(a.expr.Range(), `Write minute, hour, day of the month, month and day of the week: "30 3 * * mon-fri".`, "schedule = %q is not a valid cron schedule: %v", text, err)
 	}
 	return text
 }
@@ -159,7 +159,7 @@ func (r *reader) memory(a *attribute) int64 {
 	}
 	n, err := quantity.Parse(text)
 	if err != nil || n < quantity.Milli<<20 {
-		r.rep.fail(a.expr.Range(), `Write an amount with its unit, at least 1 MiB: "512MiB" or "2GiB".`, "%s = %q is no amount of memory", a.name, text)
+		r.rep.fail(a.expr.Range(), `Write an amount with its unit, at least 1 MiB: "512MiB" or "2GiB".`, "%s = %q is not a valid amount of memory", a.name, text)
 	}
 	return n / quantity.Milli
 }
@@ -171,7 +171,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	at := d.OnDemand.Range
 	if d.Type != types.Process {
-		p.rep.fail(at, "Remove it here. The programs that use the data can have one.", "a service of type %q cannot have an on_demand block", d.Type)
+		p.rep.fail(at, "Remove the on_demand block from this service. The services that use its data can have an on_demand block.", "a service of type %q cannot have an on_demand block", d.Type)
 		return
 	}
 	if d.OnDemand.Stored {
@@ -183,8 +183,8 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	for _, port := range d.Ports {
 		if port.Bound {
-			p.rep.add(Diagnostic{Summary: "service \"" + d.Name + "\" binds its port itself, so connections cannot wait for it while it sleeps", Subject: toRange(at),
-				Hint: "Remove listen, and give the program its port by self.port." + port.Name + ".", Related: []Range{Noted(port.Range, "its port")}})
+			p.rep.add(Diagnostic{Summary: "service \"" + d.Name + "\" binds its port itself, so the node cannot hold connections while the service sleeps", Subject: toRange(at),
+				Hint: "Remove listen, and pass the port number to the program with self.port." + port.Name + ".", Related: []Range{Noted(port.Range, "its port")}})
 			return
 		}
 	}

@@ -14,7 +14,7 @@ const maxVerify = 16 << 10
 func (p *parser) drill(policy *state.StatePolicy, c content) {
 	policy.Drill = max(p.read.orNever(c.has("drill"), time.Second, 366*24*time.Hour, 0), 0)
 	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {
-		p.rep.fail(a.nameAt, "Remove drill, or managed = false.", "a drill needs snapshots, and this state is not managed")
+		p.rep.fail(a.nameAt, "Remove either drill or managed = false.", "a restore drill needs snapshots, but this service's state is not managed")
 	}
 	a := c.has("verify")
 	if a == nil {
@@ -28,9 +28,9 @@ func (p *parser) drill(policy *state.StatePolicy, c content) {
 	switch all := strings.Join(words, " "); {
 	case p.rep.count() > before:
 	case len(words) == 0 || words[0] == "":
-		p.rep.fail(a.expr.Range(), `Write verify = ["bin/check"].`, "verify names no program")
+		p.rep.fail(a.expr.Range(), `Write verify = ["bin/check"].`, "verify names no program to run")
 	case len(all) > maxVerify || strings.ContainsRune(all, 0):
-		p.rep.fail(a.expr.Range(), "Put the script into the package.", "verify has more than %d KB, or a zero byte", maxVerify>>10)
+		p.rep.fail(a.expr.Range(), "Put the script into the service's package, and run it from verify.", "the verify command is larger than %d KB, or contains a zero byte", maxVerify>>10)
 	default:
 		policy.Verify = state.ArgvOf(words)
 	}

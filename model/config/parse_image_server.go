@@ -45,10 +45,10 @@ func (p *parser) asImageServer(d *serviceDecl, c content) {
 	d.hasState = d.State != nil
 	defaultState(d)
 	if a := c.has("version"); a != nil {
-		p.rep.fail(a.nameAt, "Remove it.", "service %q has the version of its image", d.Name)
+		p.rep.fail(a.nameAt, "Remove version.", "service %q cannot set version, because its image decides the version", d.Name)
 	}
 	for _, path := range l.Writes() {
-		p.rep.fail(d.Run.Range, "Mount it read-only. To bring data from there, use a volume and deploy --import.",
+		p.rep.fail(d.Run.Range, "Mount the path read-only. To bring in existing data from that path, use a volume and deploy --import.",
 			"service %q has replicas, and cannot write to %s, which only one node has", d.Name, path)
 	}
 	p.imageServerPort(d)
@@ -64,7 +64,7 @@ func (p *parser) imageServerPort(d *serviceDecl) {
 	for item := range strings.FieldsSeq(string(d.Network.Publish[port.Name])) {
 		host, _, _ := strings.Cut(item, "/")
 		if at, err := netip.ParseAddr(host); err == nil && !at.IsLoopback() && !at.IsUnspecified() {
-			p.rep.fail(port.Range, "Remove the address: the port is open at that of the primary's node.", "service %q has replicas, and cannot stay at %s", d.Name, at)
+			p.rep.fail(port.Range, "Remove the IP address: the port is opened at the address of whichever node runs the primary.", "service %q has replicas, and cannot stay at the fixed address %s", d.Name, at)
 		}
 	}
 	d.Network.Publish, d.Network.Internal = nil, false
@@ -79,8 +79,8 @@ func (p *parser) absorbVolumes() {
 		}
 		switch all := slices.DeleteFunc(slices.Clone(d.binds), func(b bindDecl) bool { return !b.IsVolume() }); {
 		case len(all) > 1:
-			p.rep.fail(all[1].at, "Keep the one with the data. Files of the project can be mounted read-only.",
-				"service %q has replicas, and so only one volume, not both %s and %s", name, all[0].At, all[1].At)
+			p.rep.fail(all[1].at, "Keep only the volume that holds the database's data. Files of the project can be mounted read-only.",
+				"service %q has replicas, so it can have only one volume, not both %s and %s", name, all[0].At, all[1].At)
 		case len(all) == 1 && all[0].Shared != "":
 			p.absorbVolume(d, all[0])
 		}
@@ -94,13 +94,13 @@ func (p *parser) absorbVolume(d *serviceDecl, b bindDecl) {
 		return
 	}
 	if len(v.Packages) > 0 || !v.State.Managed {
-		p.rep.fail(v.Range, "Remove that. Existing data come in by deploy --import; a project of an earlier release needs --retranslate.",
-			"volume %q has the data of replicas, and cannot have a package or managed = false", v.Name)
+		p.rep.fail(v.Range, "Remove the volume's package or managed = false. Bring in existing data with deploy --import. A project that was deployed with an earlier release needs --retranslate.",
+			"volume %q holds the data of a server with replicas, and cannot have a package or managed = false", v.Name)
 	}
 	for _, other := range p.model.Services {
 		for _, use := range p.services[other.Name].binds {
 			if use.Shared == v.Name && other.Name != d.Name {
-				p.rep.fail(use.at, "Remove the mount, and connect to the server instead.", "%q has replicas, so %q cannot mount its volume", d.Name, other.Name)
+				p.rep.fail(use.at, "Remove the mount, and connect to the database server instead.", "%q has replicas, so %q cannot mount its volume", d.Name, other.Name)
 				return
 			}
 		}

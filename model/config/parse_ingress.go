@@ -37,7 +37,7 @@ func (p *parser) ingresses(blocks []block) {
 		in := p.ingress(b, hosts)
 		size := ingressSize(in)
 		if total += size; size > maxIngressBytes || total > maxAllIngressBytes {
-			p.rep.fail(b.at, "Use shorter lists, or wildcards in place of many hosts.", "an ingress may have %d KB, and those of a model %d KB together", maxIngressBytes>>10, maxAllIngressBytes>>10)
+			p.rep.fail(b.at, "Use shorter lists, or wildcards in place of many hosts.", "the settings of one ingress may have at most %d KB, and all ingresses of a model at most %d KB together", maxIngressBytes>>10, maxAllIngressBytes>>10)
 			return
 		}
 		if len(in.Hosts) > 0 {
@@ -67,17 +67,17 @@ func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
 			in.Nodes = append(in.Nodes, name.text)
 		}
 	}
-	r.refuseEmpty(c.has("nodes"), in.Nodes, "Name a node, or remove it to serve on all.")
+	r.refuseEmpty(c.has("nodes"), in.Nodes, "List at least one node, or remove nodes to serve the ingress on all nodes.")
 	slices.Sort(in.Nodes)
 	if in.ProxyProtocol && len(in.TrustedProxies) == 0 {
-		p.rep.fail(c.has("proxy_protocol").nameAt, `Add the balancer's addresses: trusted_proxies = ["10.0.0.0/24"].`, "proxy_protocol needs trusted_proxies")
+		p.rep.fail(c.has("proxy_protocol").nameAt, `Add the load balancer's addresses: trusted_proxies = ["10.0.0.0/24"].`, "proxy_protocol needs trusted_proxies")
 	}
 	if i := slices.IndexFunc(in.Hosts, isIPAddress); i >= 0 && in.TLS.Mode != state.TLSOff {
-		p.rep.fail(b.at, `Use a name, or write tls = "off".`, "%s is an IP address, and HTTPS needs a name", in.Hosts[i])
+		p.rep.fail(b.at, `Use a DNS name as the host, or write tls = "off".`, "%s is an IP address, and HTTPS needs a DNS name", in.Hosts[i])
 	}
 	for _, from := range in.Paths {
 		if redirectsToItself(in, from) {
-			p.rep.fail(b.at, "Redirect to another host, or to a path that has a service.", "path %s of %s would redirect to itself for ever", from.Prefix, c.what)
+			p.rep.fail(b.at, "Redirect to another host, or to a path that has a service.", "path %s of %s would redirect to itself in an endless loop", from.Prefix, c.what)
 		}
 	}
 	return in
@@ -102,7 +102,7 @@ func (r *reader) hosts(b block, a *attribute, seen map[string]hcl.Range) (hosts 
 		host, err := CanonicalHost(x.text)
 		switch first, twice := seen[host]; {
 		case err != nil:
-			r.rep.fail(x.at, `Write only the name: "shop.example.org" or "*.example.org".`, "%.100q cannot be a host: %v", x.text, err)
+			r.rep.fail(x.at, `Write only the host name: "shop.example.org" or "*.example.org".`, "%.100q cannot be a host: %v", x.text, err)
 		case !twice:
 			hosts, seen[host] = append(hosts, host), x.at
 		case !slices.Contains(hosts, host):
@@ -119,9 +119,9 @@ func (r *reader) maintenance(c content) state.Maintenance {
 	a := c.has("maintenance_page")
 	switch m.Page, _ = r.stringOf(a, "<h1>Back soon</h1>"); {
 	case len(m.Page) > maxMaintenancePage:
-		r.rep.fail(a.expr.Range(), "Load its pictures from another host.", "maintenance_page has more than %d KB", maxMaintenancePage>>10)
+		r.rep.fail(a.expr.Range(), "Make the maintenance page smaller, for example by loading its images from another host.", "maintenance_page has more than %d KB", maxMaintenancePage>>10)
 	case strings.HasSuffix(m.Page, ".html") && !strings.ContainsAny(m.Page, " <"):
-		r.rep.fail(a.expr.Range(), fmt.Sprintf("Write maintenance_page = file(%q).", m.Page), "maintenance_page is the page itself, not the name of a file")
+		r.rep.fail(a.expr.Range(), fmt.Sprintf("Write maintenance_page = file(%q).", m.Page), "maintenance_page must be the HTML of the page itself, not the name of a file")
 	}
 	return m
 }
@@ -151,7 +151,7 @@ func (r *reader) ingressTLS(c content) state.IngressTLS {
 		return auto
 	case state.TLSOwn:
 		if c.has("certificate") == nil || c.has("key") == nil {
-			r.rep.fail(given.nameAt, "Write certificate = secret.NAME and key = secret.NAME.", "a certificate of your own needs both certificate and key")
+			r.rep.fail(given.nameAt, "Write certificate = secret.NAME and key = secret.NAME.", "to use your own certificate, the ingress needs both certificate and key")
 		}
 		return own
 	default:
@@ -169,7 +169,7 @@ func (r *reader) withSecrets(a *attribute) (*hcl.EvalContext, bool) {
 		if path := stepsOf(t); path[0].name == "secret" {
 			names{}.checkSecret(path, r.rep)
 		} else {
-			r.rep.fail(path[0].at, "Write secret.NAME, var.NAME or a text in quotes.", "%s is not known here", path[0].name)
+			r.rep.fail(path[0].at, "Write secret.NAME, var.NAME or a string in quotes.", "%s is not known here", path[0].name)
 		}
 	}
 	if checkBlind(a.expr, r.rep); r.rep.count() > before {

@@ -40,9 +40,9 @@ func (r *reader) ingressDNS(c *content, hosts []string) (dns *state.IngressDNS) 
 		switch i := slices.IndexFunc(hosts, func(host string) bool { return isIPAddress(host) || !strings.Contains(host, ".") }); {
 		case !isDNS(b):
 		case dns != nil:
-			r.rep.fail(b.at, "Give the hosts of another provider an ingress of their own.", "%s has two dns blocks", c.what)
+			r.rep.fail(b.at, "Put the hosts that use another DNS provider into a separate ingress.", "%s has two dns blocks", c.what)
 		case i >= 0:
-			r.rep.fail(b.at, "Give that host an ingress of its own.", "%s is no name in a DNS zone", hosts[i])
+			r.rep.fail(b.at, "Put that host into a separate ingress without a dns block.", "%s is not a name in a DNS zone, so the dns block cannot manage it", hosts[i])
 		default:
 			dns = r.dnsBlock(b)
 		}
@@ -58,7 +58,7 @@ func (r *reader) dnsBlock(b block) *state.IngressDNS {
 	c := r.content(b.body, shape("dns", "dns"))
 	dns := &state.IngressDNS{Records: r.boolOf(c.has("records"), true), Challenge: r.boolOf(c.has("challenge"), true)}
 	if c.has("provider") == nil {
-		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "dns names no provider")
+		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "the dns block names no provider")
 		return dns
 	}
 	kind := state.DNSProviderKind(r.oneOf(c.has("provider"), providerKinds, "", "there is no DNS provider %q"))
@@ -81,7 +81,7 @@ func (r *reader) fitsProvider(b block, c content, kind state.DNSProviderKind) bo
 		for _, name := range slices.Concat(of.required, of.optional) {
 			switch a := c.has(name); {
 			case a != nil && other != string(kind):
-				r.rep.fail(a.nameAt, fmt.Sprintf("Remove it, or write provider = %q.", other), "the provider %s takes no %s", kind, name)
+				r.rep.fail(a.nameAt, fmt.Sprintf("Remove this attribute, or write provider = %q.", other), "the DNS provider %s takes no attribute %s", kind, name)
 			case a == nil && other == string(kind) && slices.Contains(of.required, name):
 				r.rep.fail(b.at, "It needs "+strings.Join(of.required, ", ")+".", "the provider %s lacks %s", kind, name)
 			}
@@ -100,7 +100,7 @@ func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSPro
 		p.Algorithm = r.oneOf(c.has("algorithm"), tsigAlgorithms, tsigAlgorithms[0], "there is no algorithm %q for TSIG")
 		name, ok := r.stringOf(c.has("key_name"), "isonomia")
 		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!tsigKeyName.MatchString(p.KeyName) || len(name) > maxKeyName) {
-			r.rep.fail(c.has("key_name").expr.Range(), "Write the name that the server's configuration gives the key.", "%.80q cannot be the name of a key", name)
+			r.rep.fail(c.has("key_name").expr.Range(), "Write the name that the TSIG key has in the name server's configuration.", "%.80q cannot be the name of a TSIG key", name)
 		}
 	case state.DNSByHook:
 		var ok bool
@@ -155,7 +155,7 @@ func (r *reader) floatingAddresses(a *attribute) (addresses []string) {
 	}
 	slices.Sort(addresses)
 	if addresses = slices.Compact(addresses); len(addresses) > maxFloating {
-		r.rep.fail(a.expr.Range(), "One of IPv4 and one of IPv6 are enough.", "an ingress has at most %d floating addresses", maxFloating)
+		r.rep.fail(a.expr.Range(), "One IPv4 address and one IPv6 address are enough.", "an ingress has at most %d floating addresses", maxFloating)
 	}
 	return addresses
 }

@@ -23,7 +23,7 @@ func (p *parser) staticFiles(c content, out *state.IngressPath) {
 	case d == nil || d.Type != types.Package:
 		p.rep.fail(a.expr.Range(), `Put the files into a service of type = "package", and write its name here.`, "there is no package %.100q", name)
 	case d.instancesAt != d.Range && !d.All:
-		p.rep.fail(d.instancesAt, "Remove instances.", "an ingress serves package %q, so all nodes need it", name)
+		p.rep.fail(d.instancesAt, "Remove instances.", "an ingress serves the files of package %q, so all nodes need that package", name)
 	}
 	out.Backends = []state.IngressBackend{{Service: name, Weight: 1}}
 	out.Files = &state.IngressFiles{Root: p.read.innerPath(a, root), At: out.Prefix}
@@ -35,7 +35,7 @@ func (p *parser) staticFiles(c content, out *state.IngressPath) {
 func (r *reader) innerPath(a *attribute, written string) string {
 	clean := path.Clean(written)
 	if !fs.ValidPath(clean) {
-		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write %s without "..".`, a.name), "%.100q leads out of its directory", written)
+		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write %s without "..".`, a.name), "the path %.100q leads out of its directory", written)
 	}
 	return clean
 }

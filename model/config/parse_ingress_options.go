@@ -32,8 +32,8 @@ func (r *reader) affinity(a *attribute, inherited state.Affinity) state.Affinity
 func (r *reader) bufferRequests(a *attribute, inherited int64) int64 {
 	size := r.bodySize(a, optionOff, inherited)
 	if a != nil && size > state.MaxBufferedRequest {
-		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "%dMiB" or less. It does not limit bodies that declare their length.`, state.MaxBufferedRequest>>20),
-			"buffer_requests is too large: a node must have room for whole bodies")
+		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "%dMiB" or less. buffer_requests does not limit request bodies that have a Content-Length.`, state.MaxBufferedRequest>>20),
+			"buffer_requests is too large: a node must have room to buffer whole request bodies")
 	}
 	return size
 }
@@ -41,7 +41,7 @@ func (r *reader) bufferRequests(a *attribute, inherited int64) int64 {
 func (r *reader) requestHeaders(a *attribute, inherited map[string]string) map[string]string {
 	headers := r.headers(a, inherited)
 	if a != nil && !httpguts.ValidHostHeader(headers["Host"]) {
-		r.rep.fail(a.expr.Range(), "Write only a name, with or without a port.", "header Host cannot be %.100q", headers["Host"])
+		r.rep.fail(a.expr.Range(), "Write only a host name, with or without a port.", "header Host cannot be %.100q", headers["Host"])
 	}
 	return headers
 }

@@ -32,7 +32,7 @@ const (
 // one that encloses it, so that a block for /admin/upload does not lose the password of /admin.
 func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
 	if len(c.blocks) > maxIngressPaths {
-		p.rep.fail(b.at, "Let a service tell them apart.", "%s has more than %d paths", c.what, maxIngressPaths)
+		p.rep.fail(b.at, "Use fewer path blocks, and let a service route the requests to the individual paths.", "%s has more than %d paths", c.what, maxIngressPaths)
 		return nil
 	}
 	root, seen := p.ingressPath(c, state.IngressPath{Prefix: "/", Protocol: state.UpstreamHTTP}), map[string]hcl.Range{}
@@ -54,7 +54,7 @@ func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
 		case len(inherited.Backends) == 0 && inherited.Upstream == "":
 			p.rep.fail(inner.at, destinationHint, "%s leads nowhere", own.what)
 		case inherited.StripPrefix:
-			p.rep.fail(inner.at, destinationHint, "%s cannot inherit a service whose prefix is stripped", own.what)
+			p.rep.fail(inner.at, destinationHint, "%s cannot inherit its service from an outer path that has strip_prefix", own.what)
 		}
 		if firstOf(p.rep, seen, inner.block, own.what) {
 			paths = append(paths, p.ingressPath(own, inherited))
@@ -100,7 +100,7 @@ func hasDestination(c content) bool {
 func (r *reader) pathPrefix(label located) string {
 	prefix := cmp.Or(strings.TrimSuffix(label.text, "/"), label.text)
 	if !path.IsAbs(prefix) || path.Clean(prefix) != prefix || strings.ContainsAny(prefix, `*?#%\;`) || strings.ContainsFunc(prefix, isBlankOrHidden) {
-		r.rep.fail(label.at, `Write path "/api", without patterns or escapes: it covers /api and all below.`, "%.100q cannot be a path", label.text)
+		r.rep.fail(label.at, `Write path "/api", without patterns or escapes: the block matches /api and all paths below it.`, "%.100q cannot be a path", label.text)
 	}
 	return prefix
 }
@@ -125,7 +125,7 @@ func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath
 	out.Headers = r.headers(c.has("headers"), out.Headers)
 	if a := c.has("allow"); a != nil {
 		out.Allow = r.networks(a)
-		r.refuseEmpty(a, out.Allow, `Name a network, or write ["all"].`)
+		r.refuseEmpty(a, out.Allow, `List at least one address or network, or write ["all"].`)
 	}
 	if a := c.has("basic_auth"); a != nil {
 		out.BasicAuth = r.basicAuth(a)
@@ -143,14 +143,14 @@ func (p *parser) destination(c content, out *state.IngressPath) {
 		out.Files, out.Upstream, out.UpstreamTLS = nil, "", nil
 	}
 	if a := c.has("fallback"); a != nil && c.has("files") == nil {
-		p.rep.fail(a.nameAt, "Add files, or remove it.", "fallback needs files beside it")
+		p.rep.fail(a.nameAt, "Add files to this block, or remove fallback.", "fallback needs files in the same block")
 	}
 	switch {
 	case c.has("redirect") != nil:
 		r.refuseBeside(c, "redirect", "service", "weights", "port", "strip_prefix", "files", "upstream")
 		out.Redirect, out.RedirectStatus = r.redirect(c.has("redirect")), r.redirectStatus(c.has("redirect_status"))
 	case c.has("redirect_status") != nil:
-		p.rep.fail(c.has("redirect_status").nameAt, "Add redirect, or remove it.", "redirect_status needs redirect")
+		p.rep.fail(c.has("redirect_status").nameAt, "Add redirect, or remove redirect_status.", "redirect_status needs redirect")
 	case c.has("files") != nil:
 		r.refuseBeside(c, "files", "service", "weights", "port", "strip_prefix", "upstream")
 		p.staticFiles(c, out)
@@ -165,7 +165,7 @@ func (p *parser) destination(c content, out *state.IngressPath) {
 			out.Backends = []state.IngressBackend{{Service: name, Port: p.backendPort(located{name, c.has("service").expr.Range()}, c.has("port")), Weight: 1}}
 		}
 	case c.has("port") != nil:
-		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "port needs service or weights beside it")
+		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "port needs service or weights in the same block")
 	}
 }
 
@@ -191,7 +191,7 @@ func (p *parser) weights(a, port *attribute) (backends []state.IngressBackend) {
 func (p *parser) backendPort(service located, given *attribute) string {
 	d := p.services[service.text]
 	if d == nil {
-		p.rep.fail(service.at, suggest.WayOut(service.text, p.serviceNames(), "Add it to the model."), "there is no service %q", service.text)
+		p.rep.fail(service.at, suggest.WayOut(service.text, p.serviceNames(), "Add the service to the model."), "there is no service %q", service.text)
 		return ""
 	}
 	ports := tcpPorts(d)
@@ -231,7 +231,7 @@ func (r *reader) redirect(a *attribute) string {
 			return u.String()
 		}
 	}
-	r.rep.fail(a.expr.Range(), `Write "https://example.org" or "/new", without a query: the request's own is kept.`, "cannot redirect to %.100q", text)
+	r.rep.fail(a.expr.Range(), `Write "https://example.org" or "/new", without a query. The redirect keeps the query of the request.`, "cannot redirect to %.100q", text)
 	return ""
 }
 
@@ -268,7 +268,7 @@ func (r *reader) headers(a *attribute, inherited map[string]string) map[string]s
 	for _, x := range r.pairsOf(a) {
 		name := r.headerName(x.key)
 		if out[name] = strings.TrimSpace(x.value.text); !httpguts.ValidHeaderFieldValue(out[name]) {
-			r.rep.fail(x.value.at, "Write it on one line.", "header %s has a control character", name)
+			r.rep.fail(x.value.at, "Write the header's value on one line.", "header %s has a control character", name)
 		}
 	}
 	return out
@@ -278,9 +278,9 @@ func (r *reader) headerName(written located) string {
 	name := canonicalHeader(written.text)
 	switch {
 	case !httpguts.ValidHeaderFieldName(name):
-		r.rep.fail(written.at, "Use letters, digits and hyphens, without the colon.", "%q cannot be the name of a header", written.text)
+		r.rep.fail(written.at, "Write the header's name with letters, digits and hyphens, without the colon.", "%q cannot be the name of a header", written.text)
 	case slices.Contains([]string{"Connection", "Content-Length", "Keep-Alive", "Trailer", "Transfer-Encoding", "Upgrade"}, name):
-		r.rep.fail(written.at, "Remove it.", "only the ingress itself can set header %s", name)
+		r.rep.fail(written.at, "Remove the header.", "only the ingress itself can set header %s", name)
 	}
 	return name
 }
@@ -301,7 +301,7 @@ func (r *reader) basicAuth(a *attribute) map[string]string {
 	for _, x := range r.pairsWithSecrets(a) {
 		user := x.key.text
 		if user == "" || strings.Contains(user, ":") || strings.ContainsFunc(user, isBlankOrHidden) || len(state.SecretsIn(user)) > 0 {
-			r.rep.fail(x.key.at, "Write it out, without colons and blanks.", "%q cannot be the name of a user", user)
+			r.rep.fail(x.key.at, "Write the user name literally, without colons or spaces.", "%q cannot be the name of a user", user)
 		}
 		users[user] = r.secretName("a password", x.value)
 	}

@@ -64,9 +64,9 @@ func (r *reader) upstreamProtocol(c content, out *state.IngressPath) {
 	hasTLS, given := out.Protocol == state.UpstreamHTTPS, cmp.Or(c.has("upstream_ca"), c.has("upstream_name"), c.has("upstream_verify"))
 	switch {
 	case out.Upstream != "" && hasTLS != hadTLS:
-		r.rep.fail(c.has("protocol").nameAt, "Remove it.", "protocol contradicts the URL in upstream")
+		r.rep.fail(c.has("protocol").nameAt, "Remove protocol.", "the protocol attribute contradicts the URL in upstream")
 	case given != nil && !(hasTLS && hasDestination(c)): // else a path with its own server would silently go without it
-		r.rep.fail(given.nameAt, `Write it beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
+		r.rep.fail(given.nameAt, `Put this attribute beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
 	case !hasTLS:
 		out.UpstreamTLS = nil
 	case out.UpstreamTLS == nil:
@@ -78,7 +78,7 @@ func (r *reader) upstreamProtocol(c content, out *state.IngressPath) {
 func (r *reader) upstreamTLS(c content, outside bool) *state.UpstreamTLS {
 	ca, hasCA := r.stringOf(c.has("upstream_ca"), "-----BEGIN CERTIFICATE-----...")
 	if hasCA && (!strings.Contains(ca, "-----BEGIN CERTIFICATE-----") || strings.Contains(ca, "PRIVATE KEY")) {
-		r.rep.fail(c.has("upstream_ca").nameAt, `Write upstream_ca = file("ca.pem").`, "upstream_ca must be certificates as PEM, without a key")
+		r.rep.fail(c.has("upstream_ca").nameAt, `Write upstream_ca = file("ca.pem").`, "upstream_ca must be certificates in PEM format, without a private key")
 	}
 	name, _ := r.stringOf(c.has("upstream_name"), "nas.example.org")
 	return &state.UpstreamTLS{CA: ca, Name: name, Unverified: !r.boolOf(c.has("upstream_verify"), outside || hasCA)}
@@ -99,7 +99,7 @@ func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardA
 		return auth
 	}
 	if auth == nil {
-		p.rep.fail(a.nameAt, "Write it beside the forward_auth that names a server.", "forward_auth_headers needs forward_auth")
+		p.rep.fail(a.nameAt, "Put forward_auth_headers in the same block as the forward_auth that names a server.", "forward_auth_headers needs forward_auth")
 		return nil
 	}
 	own := *auth
@@ -114,21 +114,21 @@ func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardA
 func (p *parser) authServer(written located) state.ForwardAuth {
 	if server, ok := parseServerURL(written.text); ok {
 		if host, _, _ := strings.Cut(server.address, ":"); p.services[host] != nil {
-			p.rep.fail(written.at, fmt.Sprintf("Write %q.", host+server.uri), "a URL in forward_auth leads out of the system, but %s is a service", host)
+			p.rep.fail(written.at, fmt.Sprintf("Write %q.", host+server.uri), "a URL in forward_auth refers to a server outside the system, but %s is a service of the system", host)
 		}
 		return state.ForwardAuth{Upstream: server.address, HTTPS: server.https, URI: server.uri}
 	}
 	authority, rest, hasPath := strings.Cut(written.text, "/")
 	server, ok := parseServerURL("http://service/" + rest)
 	if !ok || !hasPath || strings.HasPrefix(rest, "/") {
-		p.rep.fail(written.at, `Write "SERVICE/PATH", "SERVICE:PORT/PATH", a URL without a login, or "off".`, "forward_auth names no server and path")
+		p.rep.fail(written.at, `Write "SERVICE/PATH", "SERVICE:PORT/PATH", a URL without a login, or "off".`, "forward_auth must name a server and a path")
 		return state.ForwardAuth{}
 	}
 	name, port, hasPort := strings.Cut(authority, ":")
 	if d := p.services[name]; d == nil || !hasPort {
 		port = p.backendPort(located{name, written.at}, nil)
 	} else if ports := tcpPorts(d); !slices.Contains(ports, port) {
-		p.rep.fail(written.at, suggest.WayOut(port, ports, "Write the name of a port."), "service %q has no TCP port %.100q", name, port)
+		p.rep.fail(written.at, suggest.WayOut(port, ports, "Write the name of one of the service's ports."), "service %q has no TCP port %.100q", name, port)
 	}
 	return state.ForwardAuth{Service: name, Port: port, URI: server.uri}
 }

@@ -48,7 +48,7 @@ func (r *reader) asContainer(d *serviceDecl) {
 	d.Run.Launch.Container.Enabled = d.isContainer
 	for _, port := range d.Ports {
 		if d.isContainer && port.Handed {
-			r.rep.fail(port.Range, "Let the program listen itself, and name its port: to = 80.", "a container cannot inherit the socket of port %q", port.Name)
+			r.rep.fail(port.Range, "Let the program open its own listening socket, and give its port number: to = 80.", "a container cannot inherit the socket of port %q", port.Name)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (r *reader) containerRun(d *serviceDecl, c content) {
 		return
 	}
 	if a := c.has("tmp"); a != nil {
-		r.rep.fail(a.nameAt, `Remove it. For a /tmp in memory, write tmpfs = ["/tmp"].`, "a container always has its own /tmp")
+		r.rep.fail(a.nameAt, `Remove tmp. For a /tmp in memory, write tmpfs = ["/tmp"].`, "a container always has its own /tmp")
 	}
 	d.Run.Launch.Container = state.Container{
 		User:             r.containerUser(c.has("user")),
@@ -122,7 +122,7 @@ func (r *reader) account(x located) string {
 	_, err := strconv.ParseUint(x.text, 10, 16)
 	badNumber := err != nil && strings.Trim(x.text, "-0123456789") == ""
 	if badNumber || len(x.text) > maxAccount || strings.ContainsAny(x.text, ":/ ") || strings.ContainsFunc(x.text, unicode.IsControl) {
-		r.rep.fail(x.at, "Write a name that the image knows, or a number from 0 to 65535.", "%.80q cannot be a user or a group of a container", x.text)
+		r.rep.fail(x.at, "Write the name of a user or group that exists in the image, or a number from 0 to 65535.", "%.80q cannot be a user or a group of a container", x.text)
 	}
 	return x.text
 }
@@ -145,7 +145,7 @@ func (r *reader) cores(a *attribute) int64 {
 	text, ok := item{value: v, at: a.expr.Range()}.text(r.rep)
 	n, err := quantity.Parse(text)
 	if ok && (err != nil || n < least || n > most) {
-		r.rep.fail(a.expr.Range(), "Write a number from 0.01 to 10000.", "%.80q is no number of cores", text)
+		r.rep.fail(a.expr.Range(), "Write a number from 0.01 to 10000.", "%.80q is not a valid number of cores", text)
 	}
 	return n
 }
@@ -159,7 +159,7 @@ func isDottedName(s string) bool {
 func (r *reader) tmpfs(x located) string {
 	at, options, _ := strings.Cut(x.text, ":")
 	if !path.IsAbs(at) || path.Clean(at) == "/" || strings.ContainsFunc(x.text, unicode.IsControl) {
-		r.rep.fail(x.at, `Write a directory, with options or without: "/run", "/tmp:size=64m".`, "%.80q cannot be a tmpfs", x.text)
+		r.rep.fail(x.at, `Write a directory, with or without mount options: "/run", "/tmp:size=64m".`, "%.80q cannot be a tmpfs", x.text)
 	}
 	for option := range strings.SplitSeq(options, ",") {
 		if name, _, _ := strings.Cut(option, "="); options != "" && !slices.Contains(tmpfsOptions, name) {
@@ -172,10 +172,10 @@ func (r *reader) tmpfs(x located) string {
 func (r *reader) sysctl(x pair) string {
 	name := x.key.text
 	if !isDottedName(name) || !slices.ContainsFunc(ownSysctls, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
-		r.rep.fail(x.key.at, "Set it on the nodes. A container has its own "+strings.Join(ownSysctls, "*, ")+"*.", "a container cannot set the sysctl %.80q", name)
+		r.rep.fail(x.key.at, "Set this sysctl on the nodes instead. A container can set only "+strings.Join(ownSysctls, "*, ")+"*.", "a container cannot set the sysctl %.80q", name)
 	}
 	if x.value.text == "" || strings.ContainsAny(x.value.text, "\n\x00") {
-		r.rep.fail(x.value.at, `Write one line, as in "1024".`, "the sysctl %.80q cannot be %.80q", name, x.value.text)
+		r.rep.fail(x.value.at, `Write the value on one line, as in "1024".`, "the sysctl %.80q cannot be %.80q", name, x.value.text)
 	}
 	return name + "=" + x.value.text
 }
@@ -188,7 +188,7 @@ func (r *reader) ulimit(x pair) string {
 	soft, badSoft := strconv.ParseInt(both[0], 10, 64)
 	hard, badHard := strconv.ParseInt(both[len(both)-1], 10, 64)
 	if badSoft != nil || badHard != nil || min(soft, hard) < -1 || uint64(soft) > uint64(hard) {
-		r.rep.fail(x.value.at, `Write a number, or "SOFT:HARD" with the lower one first. -1 is unlimited.`, "the ulimit %.80q cannot be %.80q", x.key.text, x.value.text)
+		r.rep.fail(x.value.at, `Write a number, or "SOFT:HARD" with the lower limit first. -1 means unlimited.`, "the ulimit %.80q cannot be %.80q", x.key.text, x.value.text)
 	}
 	return fmt.Sprintf("%s %d %d", x.key.text, soft, hard)
 }

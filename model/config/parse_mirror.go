@@ -40,12 +40,12 @@ func (p *parser) mirror(d *serviceDecl, c content) {
 		d.mirror.refused = !d.State.Mirror
 	} else if d.mirror.strict && p.rep.count() == before {
 		p.rep.fail(c.has("strict").nameAt, "Add mirror = true. For a server with replicas, write strict beside replicas.",
-			"the state of service %q is strict, and has no mirror for its writes to wait for", d.Name)
+			"the state block of service %q has strict, which makes writes wait for a mirror, but has no mirror", d.Name)
 	}
 	if a := c.has("mirror_free"); a != nil {
 		d.mirror.free = p.mirrorFree(a)
 		if c.has("mirror") == nil && p.rep.count() == before {
-			p.rep.fail(a.nameAt, "Add mirror = true.", "the state of service %q has mirror_free, and no mirror", d.Name)
+			p.rep.fail(a.nameAt, "Add mirror = true.", "the state block of service %q has mirror_free, but no mirror", d.Name)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (p *parser) addMirror() {
 		return
 	}
 	if taken := p.services[state.MirrorService]; taken != nil {
-		p.rep.fail(taken.Range, "Give it another name.", "a model with mirror cannot have a service %q", taken.Name)
+		p.rep.fail(taken.Range, "Give the service another name.", "a model that uses mirror cannot have a service %q, because the mirror itself uses that name", taken.Name)
 		return
 	}
 	disk := newMirror(members[0].mirror.at)
@@ -150,17 +150,17 @@ func (p *parser) putOnMirror(d, disk *serviceDecl) {
 	case d.badType:
 		return
 	case d.Replicates() || d.Carried:
-		p.rep.fail(d.Range, "Give the server replicas = 1 instead.", "service %q of type %q cannot be mirrored", d.Name, d.Type)
+		p.rep.fail(d.Range, "Give the database server replicas = 1 instead.", "service %q of type %q cannot be mirrored", d.Name, d.Type)
 	case !types.Of(d.Type).StateDir:
-		p.rep.fail(d.Range, "Run its server from an image, and mirror the volume.", "service %q cannot be mirrored: the data of a %s are no directory of its own", d.Name, d.Type)
+		p.rep.fail(d.Range, "Run the service's server from an image, and mirror that image's volume.", "service %q cannot be mirrored: a %s does not keep its data in a directory of its own", d.Name, d.Type)
 	case d.mirror.refused && len(p.known.Mirrored) == 0:
 		p.rep.fail(d.mirror.at, "Mirror all data of a program, or none. For a cache, use a tmpfs.", "%q has mirror = false, but a program uses it together with mirrored data, and could not fail over", d.Name)
 	case !d.State.Managed:
-		p.rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is mirrored, and so must be managed", d.Name)
+		p.rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is mirrored, so it must be managed", d.Name)
 	case d.Exclusive != nil && !*d.Exclusive:
 		p.rep.fail(d.exclusiveAt, "Remove exclusive.", "service %q is always exclusive: only one node of a mirror may write", d.Name)
 	case d.OnDemand != nil && d.OnDemand.Stored:
-		p.rep.fail(d.Range, "Remove on_idle.", "the state of service %q is mirrored, and cannot leave its disk while it sleeps", d.Name)
+		p.rep.fail(d.Range, "Remove on_idle.", "the state of service %q is mirrored, so on_idle cannot remove it from its disk while the service sleeps", d.Name)
 	}
 	d.State.Mirror = true
 	l := link{relation: "depends_on", alias: located{disk.Name, disk.Range}, target: located{disk.Name, disk.Range}}

@@ -37,7 +37,7 @@ func (p *parser) exposeOf(a *attribute) string {
 func (p *parser) defaultExpose(given []*attribute) {
 	for i, a := range given {
 		if i > 0 {
-			p.rep.fail(a.nameAt, "Remove one of the two: it holds for all files.", "the model sets expose twice")
+			p.rep.fail(a.nameAt, "Remove one of the two settings: expose at the top level applies to all files of the model.", "the model sets expose twice")
 		}
 		a.expr = p.read.named(a.expr)
 		p.model.Expose = p.exposeOf(a)
@@ -57,7 +57,7 @@ func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
 	switch {
 	case port.Protocol == ProtocolUnix:
 		if expose != nil || allow != nil {
-			p.rep.fail(port.Range, "Remove expose and allow.", "port %q is a Unix socket, which answers on its own node only", port.Name)
+			p.rep.fail(port.Range, "Remove expose and allow.", "port %q is a Unix socket, which can be reached only on its own node", port.Name)
 		}
 	case port.Expose == ExposeCluster:
 		n := d.network()
@@ -70,7 +70,7 @@ func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
 			n.Allow[port.Name] = systems
 		}
 	case len(systems) > 0:
-		p.rep.fail(allow.nameAt, `Write expose = "cluster", or remove allow.`, "port %q is public, so allow would keep nobody out", port.Name)
+		p.rep.fail(allow.nameAt, `Write expose = "cluster", or remove allow.`, "port %q is public, so everybody can connect and allow would have no effect", port.Name)
 	}
 }
 
@@ -84,7 +84,7 @@ func (d *serviceDecl) network() *state.Network {
 func (p *parser) networkNames(a *attribute) []located {
 	names := p.read.stringsOf(p.networkAttribute(a), nil)
 	if len(names) > maxNetworkNames {
-		p.rep.fail(a.nameAt, "Remove some.", "%s has %d names; the limit is %d", a.name, len(names), maxNetworkNames)
+		p.rep.fail(a.nameAt, "Remove some of the names.", "%s has %d names; the limit is %d", a.name, len(names), maxNetworkNames)
 		return nil
 	}
 	return names
@@ -93,7 +93,7 @@ func (p *parser) networkNames(a *attribute) []located {
 func (p *parser) allowedSystems(a *attribute) (systems []string) {
 	for _, name := range p.networkNames(a) {
 		if !state.ValidSystem(name.text) {
-			p.rep.fail(name.at, `Name other systems of this cluster, not addresses: allow = ["monitoring"].`, "%.80q cannot be the name of a system", name.text)
+			p.rep.fail(name.at, `List the names of other systems in this cluster, not IP addresses: allow = ["monitoring"].`, "%.80q cannot be the name of a system", name.text)
 		}
 		systems = append(systems, name.text)
 	}
@@ -126,7 +126,7 @@ func (p *parser) checkAliases() {
 func (p *parser) joinNetworks(d *serviceDecl) {
 	for _, name := range d.networks {
 		if !d.isContainer {
-			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "networks is only for containers")
+			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "the attribute networks is only for containers")
 			return
 		}
 		p.addNetwork(&d.network().Networks, name)
@@ -169,17 +169,17 @@ func (p *parser) publication(d *serviceDecl, port *Port, a *attribute) {
 	for _, x := range p.networkNames(a) {
 		switch e, ok := state.ParseEndpoint(x.text); {
 		case !ok:
-			p.rep.fail(x.at, `Write "tcp", "udp", or one with an address of the node: "192.0.2.1/udp".`, "a port cannot be published at %.80q", x.text)
+			p.rep.fail(x.at, `Write "tcp", "udp", or a protocol together with an address of the node: "192.0.2.1/udp".`, "a port cannot be published at %.80q", x.text)
 		case port.Expose == ExposeCluster && !e.Address.IsLoopback():
-			p.rep.fail(x.at, `Write expose = "public", or remove publish.`, "port %q is closed", port.Name)
+			p.rep.fail(x.at, `Write expose = "public", or remove publish.`, `port %q is closed by expose = "cluster", so it cannot be published`, port.Name)
 		}
 		items = append(items, x.text)
 	}
 	switch {
 	case len(items) == 0:
-		p.rep.fail(a.nameAt, `To close the port, write expose = "cluster" instead.`, "publish names no protocol")
+		p.rep.fail(a.nameAt, `To close the port to outside clients, write expose = "cluster" instead.`, "publish names no protocol")
 	case port.Assign == state.PortShared:
-		p.rep.fail(a.nameAt, "Remove publish, or assign a number.", "port %q is shared, so all nodes answer for it", port.Name)
+		p.rep.fail(a.nameAt, "Remove publish, or set assign to a port number.", "port %q is shared, so all nodes accept connections for it, and it cannot have publish", port.Name)
 	}
 	n := d.network()
 	if slices.Sort(items); n.Publish == nil {
@@ -203,19 +203,19 @@ func (r *reader) extraHost(x located) string {
 
 // badAlias returns why a service cannot have an alias; "" if it can. owner is the service that has it already.
 func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string) {
-	const another = "Choose another name, or remove it."
+	const another = "Choose another name for the alias, or remove the alias."
 	_, parent, _ := strings.Cut(alias, ".")
 	switch {
 	case !isHostName(alias):
-		return "it is no host name", "Use a to z, 0 to 9 and, inside, hyphens, underscores and dots."
+		return "the alias is not a valid host name", "Use a to z and 0 to 9. Hyphens, underscores and dots are allowed, but not at the beginning or end."
 	case alias == "localhost" || strings.HasSuffix(parent, "."+state.Domain):
 		return "the name is reserved", another
 	case p.services[alias] != nil:
-		return "a service has that name", another
+		return "a service already has that name", another
 	case p.services[parent] != nil:
-		return fmt.Sprintf("such names belong to the instances of %q", parent), another
+		return fmt.Sprintf("names of this form belong to the instances of %q", parent), another
 	case owner != "":
-		return fmt.Sprintf("it is an alias of %q already", owner), another
+		return fmt.Sprintf("the name is an alias of %q already", owner), another
 	case !d.Listens() && !d.isContainer && d.Container == "":
 		return "the service has no port", `Add port "main" {}, or remove aliases.`
 	}

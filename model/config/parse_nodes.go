@@ -99,9 +99,9 @@ func checkIDs(p *parser) {
 			r := p.model.IDs[x.text]
 			switch asked[x.text], d.IDs = true, append(d.IDs, x.text); {
 			case x.text == "ports":
-				p.rep.fail(x.at, `Write port "main" {} instead.`, "ports have blocks of their own")
+				p.rep.fail(x.at, `Write port "main" {} instead.`, "ports are requested with port blocks, not in ids")
 			case x.text != "uids" && r.Shared == nil && r.Private == nil:
-				p.rep.fail(x.at, fmt.Sprintf(`Add ids %q { shared = "100-199" } to the model.`, x.text), "there is no range of %q", x.text)
+				p.rep.fail(x.at, fmt.Sprintf(`Add ids %q { shared = "100-199" } to the model.`, x.text), "the model defines no range of numbers for the ids %q", x.text)
 			}
 		}
 		slices.Sort(d.IDs)
@@ -109,7 +109,7 @@ func checkIDs(p *parser) {
 	}
 	for _, x := range p.idBlocks {
 		if !asked[x.text] && !slices.Contains(usual, x.text) && suggest.Name(x.text, usual) != "" {
-			p.rep.fail(x.at, suggest.WayOut(x.text, usual, ""), "there are no ids %q", x.text)
+			p.rep.fail(x.at, suggest.WayOut(x.text, usual, ""), "there is no ids range %q", x.text)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func apart(rep *Reporter, a, b rangeOf) {
 		first, second = second, first
 	}
 	rep.add(Diagnostic{Summary: fmt.Sprintf("the ranges %s %v and %s %v overlap", a.what, a.Range, b.what, b.Range),
-		Detail: "A shared number must mean the same on every node.", Hint: "Change one of them. A range that is not written has its default.",
+		Detail: "A shared number is reserved on every node, so it cannot also be in a private range.", Hint: "Change one of the two ranges. A range that the model does not set has its default value.",
 		Subject: toRange(second.at), Related: []Range{Noted(first.at, "%s %v", first.what, first.Range)}})
 }
 
@@ -155,14 +155,14 @@ func (p *parser) pins(a *attribute, d *Distribution) {
 	}
 	for _, it := range objectItems(object, ctx, p.rep) {
 		d.PinRange[it.key] = it.keyAt
-		d.Pin[it.key] = p.pinned(it, listItems(lists[it.key], ctx, need{"a list of nodes", `Write it in brackets: { SERVICE = ["m1", "m2"] }.`}, p.rep))
+		d.Pin[it.key] = p.pinned(it, listItems(lists[it.key], ctx, need{"a list of node names", `Write the list in brackets: { SERVICE = ["m1", "m2"] }.`}, p.rep))
 	}
 }
 
 func (p *parser) pinned(pin item, nodes []item) []string {
 	var out []string
 	if len(nodes) == 0 && kind.IsList(pin.value) {
-		p.rep.fail(pin.at, "Name the nodes where it may run, or remove the line: it then runs anywhere.", "service %q is pinned to no node", pin.key)
+		p.rep.fail(pin.at, "List the nodes on which the service may run, or remove the pin to let the service run on any node.", "service %q is pinned to no node", pin.key)
 	}
 	seen := map[string]hcl.Range{}
 	for _, n := range nodes {
@@ -171,7 +171,7 @@ func (p *parser) pinned(pin item, nodes []item) []string {
 			continue
 		}
 		if before, twice := seen[name]; twice {
-			p.rep.add(Diagnostic{Summary: fmt.Sprintf("service %q is pinned to node %q twice", pin.key, name), Hint: "Remove one of the two.",
+			p.rep.add(Diagnostic{Summary: fmt.Sprintf("service %q is pinned to node %q twice", pin.key, name), Hint: "List the node only once.",
 				Subject: toRange(n.at), Related: []Range{Noted(before, "the first")}})
 			continue
 		}

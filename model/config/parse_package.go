@@ -53,7 +53,7 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 	defer p.unpack(d, c.has("unpack"))
 	a, image := c.has("package"), c.has("image")
 	if a != nil && image != nil {
-		p.rep.fail(image.nameAt, "Remove one of them. An image has all files that the service needs.", "service %q has an image and a package", d.Name)
+		p.rep.fail(image.nameAt, "Remove either image or package. An image contains all files that the service needs.", "service %q has both an image and a package", d.Name)
 		return
 	}
 	if a == nil {
@@ -74,7 +74,7 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 	}
 	for _, x := range p.read.pairsOf(a) {
 		if !slices.Contains(systems, x.key.text) {
-			p.rep.fail(x.key.at, suggest.WayOut(x.key.text, systems, ""), "there is no system %q", x.key.text)
+			p.rep.fail(x.key.at, suggest.WayOut(x.key.text, systems, ""), "there is no platform %q", x.key.text)
 			continue
 		}
 		p.addPackage(d, Package{System: x.key.text, Range: x.value.at, Image: image != nil}, x.value.text)
@@ -90,7 +90,7 @@ func (p *parser) unpack(d *serviceDecl, a *attribute) {
 	}
 	for i, pkg := range d.Packages {
 		if d.Packages[i].OneFile = true; d.Type != types.Package && d.Type != types.Volume || pkg.Remote() || pkg.InNixStore() {
-			p.rep.fail(a.nameAt, "Remove it.", `unpack is only for a service of type "package" or "volume" whose file lies beside the model`)
+			p.rep.fail(a.nameAt, "Remove unpack.", `unpack is only for a service of type "package" or "volume" whose file is in the model's directory`)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 	defer func() { d.Packages = append(d.Packages, pkg) }()
 	if pkg.Image && !strings.HasPrefix(text, ".") && !strings.HasPrefix(text, "/") {
 		if len(text) > 512 || !imageName.MatchString(text) || strings.Contains(text, "://") {
-			p.rep.fail(pkg.Range, `Write it as in "registry.example.org/web:1.4", or "./web.tar" for a file.`, "%q is not the name of an image", text)
+			p.rep.fail(pkg.Range, `Write an image name such as "registry.example.org/web:1.4", or "./web.tar" for a file.`, "%q is not the name of an image", text)
 			return
 		}
 		pkg.Location, pkg.Registry = text, true
@@ -116,11 +116,11 @@ func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 		digest, ok := strings.CutPrefix(fragment, "sha256=")
 		_, rest, _ := strings.Cut(where, "://")
 		if host, _, _ := strings.Cut(rest, "/"); host == "" || strings.ContainsAny(where, " \"<>\\") {
-			p.rep.fail(pkg.Range, `Write it as in "https://example.org/web.tar.gz#sha256=...".`, "%q is not a URL", where)
+			p.rep.fail(pkg.Range, `Write a URL such as "https://example.org/web.tar.gz#sha256=...".`, "%q is not a URL", where)
 			return
 		}
 		if digest = strings.ToLower(digest); !ok || !sha256Hex.MatchString(digest) {
-			p.rep.fail(pkg.Range, fmt.Sprintf("Write %q with the 64 digits that sha256sum prints of the file.", where+"#sha256=..."), "the package %q needs the digest of its content", where)
+			p.rep.fail(pkg.Range, fmt.Sprintf("Write %q with the 64 digits that sha256sum prints for the file.", where+"#sha256=..."), "the package %q needs the digest of its content", where)
 			return
 		}
 		pkg.Location, pkg.Digest = where, digest
@@ -130,12 +130,12 @@ func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 	if !pkg.Image && strings.HasPrefix(text, "/nix/store") {
 		if pkg.Location = clean; !pkg.InNixStore() {
 			pkg.Location = ""
-			p.rep.fail(pkg.Range, `Write it as nix-build prints it: "/nix/store/HASH-NAME".`, "%q is not a Nix store path", text)
+			p.rep.fail(pkg.Range, `Write the path as nix-build prints it: "/nix/store/HASH-NAME".`, "%q is not a Nix store path", text)
 		}
 		return
 	}
 	if text == "" || clean != "." && !localPath(clean) {
-		p.rep.fail(pkg.Range, fmt.Sprintf(`Give a directory or an archive inside the model's directory, with slashes: package = "./%s". Or a URL.`, d.Name), "package %q is not in the directory of the model", text)
+		p.rep.fail(pkg.Range, fmt.Sprintf(`Give a directory or an archive inside the model's directory, with slashes: package = "./%s". You can also give a URL.`, d.Name), "package %q is not in the directory of the model", text)
 		return
 	}
 	pkg.Location = clean
@@ -146,9 +146,9 @@ func checkBuild(rep *Reporter, d *serviceDecl) {
 	switch {
 	case d.Build == nil:
 	case len(d.Packages) == 0:
-		rep.fail(d.Build.Range, fmt.Sprintf(`Add package = "./%s": the directory that is built.`, d.Name), "service %q has a build and no package", d.Name)
+		rep.fail(d.Build.Range, fmt.Sprintf(`Add package = "./%s", naming the directory with the source to build.`, d.Name), "service %q has a build block, but no package to build", d.Name)
 	case d.Packages[0].Image:
-		rep.fail(d.Build.Range, "Remove it: an image has been built.", "service %q has a build and an image", d.Name)
+		rep.fail(d.Build.Range, "Remove the build block, because an image is already built.", "service %q has both a build block and an image", d.Name)
 	}
 }
 

@@ -38,7 +38,7 @@ func (r *reader) constraint(b block, name string) (k *Constraint, distinct strin
 	}
 	switch {
 	case len(ways) == 0:
-		r.rep.fail(b.at, `Add attribute = "zone" and value = "a", or expression = node.zone == "a", or distinct_property = "zone".`, "constraint has no condition")
+		r.rep.fail(b.at, `Add attribute = "zone" and value = "a", or expression = node.zone == "a", or distinct_property = "zone".`, "the constraint block has no condition")
 		return nil, "", c
 	case len(ways) > 1:
 		r.rep.fail(ways[1].nameAt, "Write two constraints.", "constraint has both %s and %s", ways[0].name, ways[1].name)
@@ -67,7 +67,7 @@ func (r *reader) constraint(b block, name string) (k *Constraint, distinct strin
 func (r *reader) refuseBeside(c content, beside string, names ...string) {
 	for _, name := range names {
 		if a := c.has(name); a != nil {
-			r.rep.fail(a.nameAt, "Remove it.", "%s means nothing beside %s", name, beside)
+			r.rep.fail(a.nameAt, "Remove this attribute.", "%s has no effect beside %s", name, beside)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (r *reader) attributeName(a *attribute) (string, bool) {
 		return name, true
 	}
 	if ok {
-		r.rep.fail(a.expr.Range(), `Write the name alone: "zone", where an expression says node.zone.`, "%q cannot be an attribute of nodes", name)
+		r.rep.fail(a.expr.Range(), `Write only the attribute's name, such as "zone". The form node.zone is for expressions.`, "%q cannot be an attribute of nodes", name)
 	}
 	return "", false
 }
@@ -136,7 +136,7 @@ func (r *reader) values(k *Constraint, c content, v cty.Value) *Constraint {
 	numeric := slices.Contains([]string{OpLess, OpAtMost, OpMore, OpAtLeast}, k.Operator)
 	switch {
 	case len(k.Values) == 0:
-		r.rep.fail(value.expr.Range(), "Name at least one.", "constraint on %s has an empty list", k.Attribute)
+		r.rep.fail(value.expr.Range(), "List at least one value.", "constraint on %s has an empty list", k.Attribute)
 		return nil
 	case len(k.Values) > 1 && k.Operator != OpIn && k.Operator != OpContains && k.Operator != OpNotEqual:
 		r.rep.fail(value.expr.Range(), `Write operator = "in".`, "operator %q takes one value, not a list", k.Operator)
@@ -158,7 +158,7 @@ func (r *reader) checkNodeExpr(a *attribute) bool {
 	checkCalls(a.expr, r.rep)
 	for _, t := range a.expr.Variables() {
 		if root := stepsOf(t)[0]; root.name != "node" && !secretRoot(root, r.rep) && !namedRoot(root, r.rep) {
-			r.rep.fail(root.at, `It may use node.ATTRIBUTE. A text needs quotes.`, "%q is not known before a service is placed", root.name)
+			r.rep.fail(root.at, `A constraint's expression may use node.ATTRIBUTE. Put a literal string in quotes.`, "%q is not known before a service is placed on a node", root.name)
 		}
 	}
 	if r.rep.count() > before || !r.rep.within(limits.Expression(a.expr)) {
@@ -182,7 +182,7 @@ func (p *parser) serviceConstraint(d *serviceDecl, b block) {
 		d.Distinct = append(d.Distinct, distinct)
 	}
 	if len(d.Constraints)+len(d.Distinct) == maxConstraints+1 {
-		p.rep.fail(b.at, "Join some in one expression.", "service %q has more than %d constraints", d.Name, maxConstraints)
+		p.rep.fail(b.at, "Combine several constraints into one expression.", "service %q has more than %d constraints", d.Name, maxConstraints)
 	}
 }
 
@@ -206,7 +206,7 @@ func (p *parser) resources(d *serviceDecl, b block) {
 		amount, err := quantity.Parse(text)
 		switch {
 		case name == state.AttrDiskFree:
-			p.rep.fail(a.nameAt, "Write disk = ... for what the service needs of the whole disk, or a constraint for what has to be free when it is placed.", "%s changes as services use it, and cannot be divided", name)
+			p.rep.fail(a.nameAt, "Write disk = ... to reserve a share of the node's whole disk. Or write a constraint on the space that must be free when the service is placed.", "%s changes as services use the disk, so it cannot be reserved in resources", name)
 		case err != nil:
 			p.rep.fail(a.expr.Range(), `Write a number, or an amount of bytes as in "512MiB".`, "%s: %v", name, err)
 		case amount > 0:
@@ -234,7 +234,7 @@ func (p *parser) antiAffinity(d *serviceDecl, b block) {
 	}
 	d.Apart = append(d.Apart, a)
 	if len(d.Apart) == maxConstraints+1 {
-		p.rep.fail(b.at, "Name more services in one.", "service %q has more than %d anti_affinity blocks", d.Name, maxConstraints)
+		p.rep.fail(b.at, "Use fewer anti_affinity blocks, and list several services in each block.", "service %q has more than %d anti_affinity blocks", d.Name, maxConstraints)
 	}
 }
 
@@ -270,7 +270,7 @@ func (p *parser) distribution(b block) {
 	bids := d.Strategy == string(placement.HighestBidder) || d.Strategy == string(placement.LowestBidder)
 	for name, used := range map[string]bool{"resource": bids, "minimize": d.Strategy == string(placement.Optimal), "move_cost": d.Strategy == string(placement.Optimal)} {
 		if a := c.has(name); a != nil && !used && !wrong {
-			p.rep.fail(a.nameAt, "Remove it, or choose a strategy that looks at it.", "%s means nothing with strategy %q", name, d.Strategy)
+			p.rep.fail(a.nameAt, "Remove this attribute, or choose a strategy that uses it.", "%s has no effect with strategy %q", name, d.Strategy)
 		}
 	}
 	for _, x := range c.blocks {
@@ -311,7 +311,7 @@ func (p *parser) commonConstraint(b block) {
 		p.common = append(p.common, common{k, distinct, p.read.stringsOf(c.has("services"), nil), c.has("services") == nil})
 	}
 	if len(p.common) == maxConstraints+1 {
-		p.rep.fail(b.at, "Join some in one expression.", "the distribution has more than %d constraints", maxConstraints)
+		p.rep.fail(b.at, "Combine several constraints into one expression.", "the distribution has more than %d constraints", maxConstraints)
 	}
 }
 
@@ -323,7 +323,7 @@ func (p *parser) checkPlacement() {
 		for _, s := range k.services {
 			named[s.text] = true
 			if p.services[s.text] == nil {
-				p.rep.fail(s.at, suggest.WayOut(s.text, p.serviceNames(), "Remove it."), "constraint names the service %q, which does not exist", s.text)
+				p.rep.fail(s.at, suggest.WayOut(s.text, p.serviceNames(), "Remove the name from the list."), "constraint names the service %q, which does not exist", s.text)
 			}
 		}
 		for _, s := range p.model.Services {
@@ -345,9 +345,9 @@ func (p *parser) checkPlacement() {
 		for _, a := range p.services[s.Name].apart {
 			switch {
 			case a.text == s.Name:
-				p.rep.fail(a.at, `Instances of one service are on different nodes anyhow. For different zones, write constraint { distinct_property = "zone" }.`, "service %q is to be apart from itself", s.Name)
+				p.rep.fail(a.at, `Instances of one service always run on different nodes. For different zones, write constraint { distinct_property = "zone" }.`, "anti_affinity of service %q names the service itself", s.Name)
 			case p.services[a.text] == nil:
-				p.rep.fail(a.at, suggest.WayOut(a.text, p.serviceNames(), "Remove it."), "anti_affinity names the service %q, which does not exist", a.text)
+				p.rep.fail(a.at, suggest.WayOut(a.text, p.serviceNames(), "Remove the name from the list."), "anti_affinity names the service %q, which does not exist", a.text)
 			}
 		}
 	}
@@ -363,11 +363,11 @@ func (p *parser) checkBidders(dimensions []string) {
 	case d.Resource == "" && len(dimensions) == 1:
 		d.Resource = dimensions[0]
 	case d.Resource == "" && len(dimensions) == 0:
-		p.rep.fail(d.Range, `Add resources { memory = "512MiB" } to services, or choose another strategy.`, "strategy %q needs to know what services need", d.Strategy)
+		p.rep.fail(d.Range, `Add resources { memory = "512MiB" } to services, or choose another strategy.`, "strategy %q needs to know what resources the services need", d.Strategy)
 	case d.Resource == "":
-		p.rep.fail(d.Range, fmt.Sprintf("Add resource = %q.", dimensions[0]), "strategy %q does not say which of the resources it looks at", d.Strategy)
+		p.rep.fail(d.Range, fmt.Sprintf("Add resource = %q.", dimensions[0]), "strategy %q does not say which of the resources it compares", d.Strategy)
 	case !slices.Contains(dimensions, d.Resource):
-		p.rep.fail(d.Range, suggest.WayOut(d.Resource, dimensions, "Add resources to services."), "no service needs the resource %q", d.Resource)
+		p.rep.fail(d.Range, suggest.WayOut(d.Resource, dimensions, "Add a resources block to the services."), "no service needs the resource %q", d.Resource)
 	}
 }
 

@@ -36,20 +36,20 @@ func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
 	before := p.rep.count()
 	d.State.Replicas = p.read.intOf(c.has("replicas"), 0, state.MaxReplicas, 0)
 	if d.State.Strict = p.read.boolOf(c.has("strict"), false); d.State.Strict && d.State.Replicas == 0 && p.rep.count() == before {
-		p.rep.fail(c.has("strict").nameAt, "Add replicas = 1, or remove strict.", "service %q is strict and has no replicas for its commits to wait for", d.Name)
+		p.rep.fail(c.has("strict").nameAt, "Add replicas = 1, or remove strict.", "service %q has strict, which makes commits wait for a replica, but has no replicas", d.Name)
 	}
 	if !d.hasCopies && d.State.Replicas > 0 { // the archive outlives the primary, too
 		d.State.Copies = 2
 	}
 	if a := c.has("instances"); a != nil {
-		p.rep.fail(a.nameAt, "Write replicas = 1 for a standby on another node.", "service %q cannot have instances: a server has one primary", d.Name)
+		p.rep.fail(a.nameAt, "Write replicas = 1 for a standby on another node.", "service %q cannot have instances: a PostgreSQL server has one primary", d.Name)
 		d.Instances, d.All = 1, false
 	}
 	if len(d.Packages) > 0 && !d.HasImage() {
-		p.rep.fail(d.Packages[0].Range, fmt.Sprintf("Give SQL files to a service of type %q.", types.PostgreSQL), "service %q runs the programs of its node, and cannot have a package", d.Name)
+		p.rep.fail(d.Packages[0].Range, fmt.Sprintf("Give SQL files to a service of type %q.", types.PostgreSQL), "service %q runs the PostgreSQL programs installed on its node, and cannot have a package", d.Name)
 	}
 	for _, x := range d.provided {
-		p.rep.fail(x.typ.at, "Remove the block: databases are in it without one.", "a service of type %q cannot have provides_container", d.Type)
+		p.rep.fail(x.typ.at, "Remove the provides_container block: the server hosts databases without it.", "a service of type %q cannot have provides_container", d.Type)
 	}
 	if !d.HasImage() {
 		d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
@@ -64,16 +64,16 @@ func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
 		if a == nil || d.badType {
 			continue
 		}
-		hint := fmt.Sprintf("Remove it: it is for type = %q.", types.PostgreSQLServer)
+		hint := fmt.Sprintf("Remove this attribute: it is only for services of type = %q.", types.PostgreSQLServer)
 		switch {
 		case d.Type == types.PostgreSQL:
-			hint = fmt.Sprintf("Write it in its server, a service of type = %q.", types.PostgreSQLServer)
+			hint = fmt.Sprintf("Move this attribute to the database's server, which is a service of type = %q.", types.PostgreSQLServer)
 		case name == "replicas" && d.HasImage():
-			hint = `For PostgreSQL, add database = "postgresql". Other images have instances = 2, or state { copies = 2 } for their data.`
+			hint = `For PostgreSQL, add database = "postgresql". For other images, write instances = 2 to run two instances, or state { copies = 2 } to store snapshots on two nodes.`
 		case name == "replicas" && d.State != nil:
-			hint = "Write state { copies = 2 } to have its snapshots on another node."
+			hint = "Write state { copies = 2 } to store the service's snapshots on a second node."
 		case name == "replicas":
-			hint = "Write instances = 2 to run it on two nodes."
+			hint = "Write instances = 2 to run the service on two nodes."
 		}
 		rep.fail(a.nameAt, hint, "service %q of type %q cannot have %s", d.Name, d.Type, name)
 	}
@@ -82,10 +82,10 @@ func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
 // checkOneCopy refuses what would let a server or one of its databases run in two places.
 func checkOneCopy(rep *Reporter, d *serviceDecl) {
 	if !d.State.Managed {
-		rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is always managed, as all data in a server of type %q", d.Name, types.PostgreSQLServer)
+		rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is always managed, like all data in a server of type %q", d.Name, types.PostgreSQLServer)
 	}
 	if d.Exclusive != nil && !*d.Exclusive {
-		rep.fail(d.exclusiveAt, "Remove exclusive.", "service %q is always exclusive: only one primary may take writes", d.Name)
+		rep.fail(d.exclusiveAt, "Remove exclusive.", "service %q is always exclusive: only one primary may accept writes", d.Name)
 	}
 }
 
@@ -110,7 +110,7 @@ func (r *reader) serverSettings(object *hclsyntax.ObjectConsExpr) map[string]hcl
 		}
 		why, hint := types.RefusedParameter(name)
 		if out[name] != nil {
-			why, hint = "it is there twice", "Remove one of the two."
+			why, hint = "the setting appears twice", "Remove one of the two settings."
 		} else if len(syntax.Variables(it.ValueExpr)) == 0 {
 			value, ok := r.settingName(it.ValueExpr)
 			if !ok {
@@ -144,7 +144,7 @@ func carry(rep *Reporter, d, server *serviceDecl) {
 	checkOneCopy(rep, d)
 	for _, s := range types.CarrierSettings() {
 		if e := d.Settings[s.String()]; e != nil {
-			rep.fail(e.Range(), "Remove it.", "service %q is in the server %q, which decides its %s", d.Name, server.Name, s)
+			rep.fail(e.Range(), "Remove the setting.", "service %q runs in the server %q, which decides its setting %s", d.Name, server.Name, s)
 		}
 	}
 	if !d.hasCopies && server.State.Replicas > 0 { // a restore of its dump can go on after a failover
@@ -160,11 +160,11 @@ func checkTakeOver(rep *Reporter, d *serviceDecl) {
 	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried || d.OnMirror() {
 		return
 	}
-	hint := `Write copies = 2, so that another node has a copy, and every = "1h" or the like, so that it is not old.`
+	hint := `Write copies = 2, so that another node stores the snapshots. Also write an interval such as every = "1h", so that the newest snapshot is recent.`
 	if d.Replicates() {
-		hint = "Add replicas = 1 to the service, or copies = 2 here."
+		hint = "Add replicas = 1 to the service, or copies = 2 to its state block."
 	}
-	rep.fail(d.takeOverAt, hint, "take_over needs copies on other nodes")
+	rep.fail(d.takeOverAt, hint, "take_over needs copies on other nodes, from which the service could continue")
 }
 
 // checkCarriedUses refuses the socket of a carried database, which is the superuser's way in.
@@ -178,7 +178,7 @@ func (p *parser) checkCarriedUses(d *serviceDecl) {
 	for _, e := range d.exprs {
 		for _, t := range syntax.Variables(e.expr) {
 			if alias, output, at, ok := LocalOutput(t, carried); ok {
-				p.rep.fail(at, fmt.Sprintf("Use dep.%s.url, or its parts: host, port, user, password and database.", alias),
+				p.rep.fail(at, fmt.Sprintf("Use dep.%s.url, or the parts of that URL: host, port, user, password and database.", alias),
 					"there is no dep.%s.%s: the socket of server %q is private", alias, output, carried(alias).Container)
 			}
 		}

@@ -157,7 +157,7 @@ func (p *parser) requires(d *serviceDecl, a *attribute) {
 	for _, x := range p.read.stringsOf(a, nil) {
 		r, err := types.ParseRequirement(x.text)
 		if err != nil {
-			p.rep.fail(x.at, `Write it as in "nginx" or "python3 >= 3.11".`, "%v", err)
+			p.rep.fail(x.at, `Write a requirement such as "nginx" or "python3 >= 3.11".`, "%v", err)
 			continue
 		}
 		d.Requires = append(d.Requires, r)
@@ -180,7 +180,7 @@ func (p *parser) links(d *serviceDecl, c content) {
 			}
 			if before, twice := aliases[key]; twice {
 				p.rep.add(Diagnostic{Summary: fmt.Sprintf("service %q names %q twice", d.Name, l.alias.text), Subject: toRange(l.alias.at),
-					Hint:    "Remove one of the two, or give them different aliases: { ALIAS = SERVICE }.",
+					Hint:    "Remove one of the two entries, or give them different aliases: { ALIAS = SERVICE }.",
 					Related: []Range{Noted(before.alias.at, "the first, in %s", before.relation)}})
 				continue
 			}
@@ -323,7 +323,7 @@ func (p *parser) build(d *serviceDecl, b block) {
 		Network: p.read.boolOf(c.has("network"), false)}
 	p.read.checkEnv(c.has("env"))
 	if c.has("command") == nil {
-		p.rep.fail(b.at, `Add command = ["make", "install", "DESTDIR=${out}"].`, "build has no command")
+		p.rep.fail(b.at, `Add command = ["make", "install", "DESTDIR=${out}"].`, "the build block has no command")
 	}
 	before := p.rep.count()
 	known := map[string]cty.Value{"out": cty.StringVal("${out}"), "src": cty.StringVal("${src}")}
@@ -350,7 +350,7 @@ func (p *parser) port(d *serviceDecl, b block) {
 		port.To = p.read.intOf(a, 1, 65535, 0)
 		for _, other := range []string{"listen", "accept"} {
 			if o := c.has(other); o != nil {
-				p.rep.fail(o.nameAt, "Remove one of them.", "port %q cannot have both of the attributes to and %s", port.Name, other)
+				p.rep.fail(o.nameAt, "Remove one of the two attributes.", "port %q cannot have both of the attributes \"to\" and %s", port.Name, other)
 			}
 		}
 	}
@@ -362,7 +362,7 @@ func (p *parser) port(d *serviceDecl, b block) {
 	case listen == "fds":
 		port.Handed = true
 	case listen == "agent":
-		p.rep.fail(a.expr.Range(), `Remove listen until a later version: the service listens itself.`, `listen = "agent" is not available yet`)
+		p.rep.fail(a.expr.Range(), `Remove listen = "agent", which this version does not support. The service then listens on the port itself.`, `listen = "agent" is not available yet`)
 	default:
 		p.rep.fail(a.expr.Range(), suggest.WayOut(listen, []string{"service", "fds"}, ""), "listen cannot be %q", listen)
 	}
@@ -381,7 +381,7 @@ func (r *reader) metrics(port *Port, a *attribute) {
 	switch {
 	case !ok:
 	case !strings.HasPrefix(path, "/") || len(path) > maxMetricsPath || strings.ContainsFunc(path, unfit):
-		r.rep.fail(a.expr.Range(), `Write the path alone, without spaces and escapes: metrics = "/metrics".`, "metrics of port %q must be a path, not %.80q", port.Name, path)
+		r.rep.fail(a.expr.Range(), `Write only the path, without spaces and escapes: metrics = "/metrics".`, "metrics of port %q must be a path, not %.80q", port.Name, path)
 	case port.Protocol == ProtocolUDP || port.Protocol == ProtocolUnix:
 		r.rep.fail(a.nameAt, "Move metrics to a TCP port.", "Prometheus cannot scrape port %q, whose protocol is %q", port.Name, port.Protocol)
 	default:
@@ -393,11 +393,11 @@ func (r *reader) metrics(port *Port, a *attribute) {
 func (r *reader) protocol(port *Port, a *attribute) {
 	switch port.Protocol = r.oneOf(a, []string{"tcp", ProtocolUDP, ProtocolUnix}, "", "protocol cannot be %q"); {
 	case port.Protocol == ProtocolUDP && port.Accept != "" && port.Accept != state.AcceptWait:
-		r.rep.fail(a.nameAt, `Write accept = "wait".`, "UDP has no connections to accept")
+		r.rep.fail(a.nameAt, `Write accept = "wait".`, "a UDP port has no connections to accept")
 	case port.Protocol == ProtocolUnix && !port.Handed:
-		r.rep.fail(a.nameAt, `Add listen = "fds" or accept = "nowait". A program that makes its socket itself needs no port block.`, "a Unix socket must be handed to its program")
+		r.rep.fail(a.nameAt, `Add listen = "fds" or accept = "nowait". A program that creates its own socket needs no port block.`, "a Unix socket in a port block must be passed to the program by the node")
 	case port.Protocol == ProtocolUnix && port.Assign != state.PortPrivate:
-		r.rep.fail(a.nameAt, "Remove assign.", "a Unix socket has no number, and answers on its own node only")
+		r.rep.fail(a.nameAt, "Remove assign.", "a Unix socket has no number, and can be reached only on its own node")
 	}
 }
 
@@ -405,9 +405,9 @@ func (r *reader) protocol(port *Port, a *attribute) {
 func (p *parser) update(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("update", "update"))
 	if d.Type == types.Job {
-		p.rep.fail(b.at, "Remove it: it runs to its end.", "a job cannot have an update block")
+		p.rep.fail(b.at, "Remove the update block: a job only runs until it exits.", "a job cannot have an update block")
 	} else if d.Type != types.Process && !d.badType {
-		p.rep.fail(b.at, "Remove it: a service of this type always stops before its next version starts.", "a service of type %q cannot have an update block", d.Type)
+		p.rep.fail(b.at, "Remove the update block: a service of this type always stops before its next version starts.", "a service of type %q cannot have an update block", d.Type)
 	}
 	if a := c.has("order"); a != nil {
 		d.Update.Order = p.read.oneOf(a, []string{StartFirst, StopFirst}, "", "order cannot be %q")
@@ -439,7 +439,7 @@ func (p *parser) asImage(d *serviceDecl) {
 		p.rep.fail(d.Packages[0].Range, `Write type = "image", database = "postgresql" and replicas.`, "a service of type %q cannot run from an image", d.Type)
 		return
 	case !types.Runs(d.Type) && !d.badType:
-		p.rep.fail(d.Packages[0].Range, `Make the service of type = "process" or "job", or give it a package.`, "a service of type %q cannot run from an image", d.Type)
+		p.rep.fail(d.Packages[0].Range, `Give the service type = "process" or "job", or give it a package instead of an image.`, "a service of type %q cannot run from an image", d.Type)
 		return
 	case d.Run == nil:
 		d.Run = &Run{Range: d.Range, Grace: types.Grace, StartWait: startDeadline(d.Type)}
@@ -486,11 +486,11 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 		StartWait: p.read.durationOf(c.has("start_deadline"), 100*time.Millisecond, 24*time.Hour, startDeadline(d.Type)),
 	}
 	if c.has("command") == nil && !d.HasImage() {
-		p.rep.fail(b.at, `Add command = ["bin/program", "--port", self.port.http].`, "run of service %q has no command", d.Name)
+		p.rep.fail(b.at, `Add command = ["bin/program", "--port", self.port.http].`, "the run block of service %q has no command", d.Name)
 	}
 	if a := c.has("entrypoint"); a != nil {
 		if d.Run.Launch.Bare = !p.read.boolOf(a, true); !d.HasImage() {
-			p.rep.fail(a.nameAt, "Remove it.", "service %q has no image with an entry point", d.Name)
+			p.rep.fail(a.nameAt, "Remove entrypoint.", "service %q has no image, so entrypoint does not apply", d.Name)
 		}
 	}
 	d.Run.Command = p.later(d, c.has("command"), wantStrings)
@@ -538,9 +538,9 @@ func (r *reader) rights(d *serviceDecl, c content) {
 	}
 	for _, x := range r.stringsOf(c.has("mounts"), nil) {
 		if _, ok := rights.ParseMount(x.text); !ok {
-			r.rep.fail(x.at, `Write the path on the node and that in the image: "/srv/media:/media", or "/srv/media:/media:ro".`, "%q is not a mount", x.text)
+			r.rep.fail(x.at, `Write the path on the node and the path in the image: "/srv/media:/media", or "/srv/media:/media:ro".`, "%q is not a mount", x.text)
 		} else if !d.HasImage() {
-			r.rep.fail(x.at, "Remove it: a program without an image sees the files of its node.", "service %q has mounts and no image", d.Name)
+			r.rep.fail(x.at, "Remove mounts: a program without an image already sees the files of its node.", "service %q has mounts, but no image to mount them into", d.Name)
 		}
 		mounts = append(mounts, x.text)
 	}
@@ -573,7 +573,7 @@ func (r *reader) checkEnv(a *attribute) {
 func (r *reader) checkFiles(a *attribute) {
 	for _, name := range r.constantKeys(a) {
 		if !ValidFile(name.text) {
-			r.rep.fail(name.at, `Write a path that begins below self.files: "conf/web.conf".`, "%q cannot be the name of a file", name.text)
+			r.rep.fail(name.at, `Write a path relative to self.files, such as "conf/web.conf".`, "%q cannot be the name of a file", name.text)
 		}
 	}
 }
@@ -611,7 +611,7 @@ func (p *parser) health(d *serviceDecl, b block) {
 	d.Health = h
 	if http, ok := p.read.stringOf(c.has("http"), "/healthz"); ok {
 		if h.HTTP = http; !strings.HasPrefix(http, "/") || strings.ContainsAny(http, " \r\n\t") {
-			p.rep.fail(c.has("http").expr.Range(), `Write the path alone: http = "/healthz". The port is its own attribute.`, "http of a health block must be a path, not %q", http)
+			p.rep.fail(c.has("http").expr.Range(), `Write only the path: http = "/healthz". Choose the port with the attribute port.`, "http of a health block must be a path, not %q", http)
 		}
 	}
 	h.Request = p.read.healthRequest(c)
@@ -648,11 +648,11 @@ func (r *reader) healthWays(c content, h *Health) {
 	}
 	switch {
 	case len(ways) == 0 && c.has("tcp") == nil:
-		r.rep.fail(h.Range, `Add one of http = "/healthz", tcp = true and command = [...].`, "health names no check")
+		r.rep.fail(h.Range, `Add one of http = "/healthz", tcp = true and command = [...].`, "the health block names no check")
 	case len(ways) == 0:
-		r.rep.fail(c.has("tcp").nameAt, "Write tcp = true, or remove the block: ports that accept are the default.", "health names no check")
+		r.rep.fail(c.has("tcp").nameAt, "Write tcp = true, or remove the health block: by default, a service is healthy when its ports accept connections.", "the health block names no check")
 	case len(ways) > 1:
-		r.rep.add(Diagnostic{Summary: fmt.Sprintf("health has both %s and %s", ways[0].name, ways[1].name), Hint: "Keep one of the two.",
+		r.rep.add(Diagnostic{Summary: fmt.Sprintf("the health block has both %s and %s", ways[0].name, ways[1].name), Hint: "Keep only one of the two checks.",
 			Subject: toRange(ways[1].nameAt), Related: []Range{Noted(ways[0].nameAt, "the other")}})
 	}
 }
@@ -695,7 +695,7 @@ func (p *parser) settings(d *serviceDecl, a *attribute) {
 		return
 	}
 	if types.Runs(d.Type) {
-		p.rep.fail(a.nameAt, "Say it in run { env = { ... } }.", "type %q has no settings", d.Type)
+		p.rep.fail(a.nameAt, "Pass settings as environment variables instead, in run { env = { ... } }.", "type %q has no settings", d.Type)
 		return
 	}
 	given := p.read.settingsFor(d.Type, a)
@@ -724,7 +724,7 @@ func (r *reader) settingsFor(typ string, a *attribute) map[string]hclsyntax.Expr
 	for _, it := range object.Items {
 		name, ok := r.settingName(it.KeyExpr)
 		if _, twice := out[name]; twice {
-			r.rep.fail(it.KeyExpr.Range(), "Remove one of the two.", "setting %q is there twice", name)
+			r.rep.fail(it.KeyExpr.Range(), "Remove one of the two definitions.", "setting %q appears twice", name)
 		} else if ok {
 			checkSetting(r.rep, typ, name, it.KeyExpr.Range())
 			out[name] = it.ValueExpr
@@ -749,7 +749,7 @@ func (r *reader) settingName(e hclsyntax.Expression) (string, bool) {
 func checkSetting(rep *Reporter, typ, name string, at hcl.Range) {
 	m, known := types.Known(typ)
 	if known && !m.Any && !slices.Contains(m.SettingNames(), name) {
-		rep.fail(at, suggest.WayOut(name, m.SettingNames(), "Remove it: there are none."), "type %q has no setting %q", typ, name)
+		rep.fail(at, suggest.WayOut(name, m.SettingNames(), "Remove the setting: this type of service has no settings."), "type %q has no setting %q", typ, name)
 	}
 }
 

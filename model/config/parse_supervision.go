@@ -22,7 +22,7 @@ func (r *reader) supervision(d *serviceDecl, c content) {
 			to.NotifyAccess = access
 		}
 		if d.isContainer {
-			r.rep.fail(a.nameAt, "Remove it, and write a health block.", "a container has no NOTIFY_SOCKET")
+			r.rep.fail(a.nameAt, "Remove notify_access, and write a health block instead.", "a container has no NOTIFY_SOCKET, so it cannot use sd_notify")
 		}
 	}
 	text, ok := r.stringOf(c.has("restart"), "on-failure")
@@ -52,7 +52,7 @@ func (r *reader) completeSupervision(d *serviceDecl) {
 	}
 	d.Run.Launch.Supervision.NoImageHealth = d.healthDisabled && d.HasImage()
 	if d.Run.Launch.Supervision.Restart != "" && (d.Type == types.Job || d.OnDemand != nil) {
-		r.rep.fail(d.restartAt, "Remove it: a job, and a service with on_demand, may end anyway.", "service %q cannot have a restart policy", d.Name)
+		r.rep.fail(d.restartAt, "Remove restart: a job, or a service with on_demand, is allowed to exit.", "service %q cannot have a restart policy", d.Name)
 	}
 }
 

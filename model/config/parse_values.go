@@ -32,14 +32,14 @@ func (r *reader) constant(e hclsyntax.Expression, variables map[string]cty.Value
 		root := stepsOf(t)[0]
 		switch {
 		case r.names == nil && isNamedRoot(root.name):
-			r.rep.fail(root.at, "Write the value out. Values that depend on others are for locals.", "%s. is not known here", root.name)
+			r.rep.fail(root.at, "Write a literal value here. To compute a value from other values, use a local.", "%s. is not known here, and cannot be used in this value", root.name)
 		case secretRoot(root, r.rep), namedRoot(root, r.rep):
 		case len(variables) > 0:
-			r.rep.fail(root.at, fmt.Sprintf("It knows only ${%s}.", strings.Join(state.SortedKeys(variables), "} and ${")), "%s is not known when a package is built", root.name)
+			r.rep.fail(root.at, fmt.Sprintf("A build can use only ${%s}.", strings.Join(state.SortedKeys(variables), "} and ${")), "%s is not known when a package is built", root.name)
 		case slices.Contains(rootNames(), root.name):
-			r.rep.fail(root.at, "Use it in command, env, dir or settings, which are evaluated after placement.", "%s. is not known here: the value must be the same everywhere", root.name)
+			r.rep.fail(root.at, "Use this reference in command, env, dir or settings, which are evaluated after the service is placed on a node.", "%s. is not known here: this value must be the same on every node", root.name)
 		default:
-			r.rep.fail(root.at, fmt.Sprintf("A text needs quotes: %q.", root.name), "unknown name %q", root.name)
+			r.rep.fail(root.at, fmt.Sprintf("Put a literal string in quotes: %q.", root.name), "unknown name %q", root.name)
 		}
 	}
 	if r.rep.count() > before || !r.rep.within(limits.Expression(e)) {

@@ -53,16 +53,16 @@ func (p *parser) volume(d *serviceDecl, b block) {
 	v := state.Bind{Own: b.name.text, ReadOnly: p.read.boolOf(c.has("read_only"), false), NoSeed: !p.read.boolOf(c.has("seed"), true)}
 	if from, ok := p.read.stringOf(c.has("from"), "uploads"); ok {
 		if v.Own, v.Shared = "", from; from == "" {
-			p.rep.fail(c.has("from").nameAt, "Name a service, or remove it.", "from is empty")
+			p.rep.fail(c.has("from").nameAt, "Set from to the name of a volume service, or remove from.", "from is empty")
 		}
 	}
 	if sub, ok := p.read.stringOf(c.has("subpath"), "pictures"); ok {
 		if v.Subpath = p.subpath(located{sub, c.has("subpath").expr.Range()}); v.Own != "" {
-			p.rep.fail(c.has("subpath").nameAt, "Remove it, or add from.", "only a shared volume has a subpath")
+			p.rep.fail(c.has("subpath").nameAt, "Remove subpath, or add from to mount a shared volume.", "only a shared volume can have a subpath")
 		}
 	}
 	if c.has("path") == nil {
-		p.rep.fail(b.at, `Add path = "/data", where the program keeps its data.`, "volume %q has no path", b.name.text)
+		p.rep.fail(b.at, `Add path = "/data", with the directory in which the program keeps its data.`, "volume %q has no path", b.name.text)
 	} else if at, ok := p.read.stringOf(c.has("path"), "/data"); ok {
 		p.addBind(d, bindDecl{Bind: v, at: b.at}, located{at, c.has("path").expr.Range()})
 	}
@@ -73,7 +73,7 @@ func (p *parser) mount(d *serviceDecl, b block) {
 	m := bindDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
 	switch source, text := c.has("source"), c.has("content"); {
 	case (source == nil) == (text == nil):
-		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs a source or a content", b.name.text)
+		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs either source or content", b.name.text)
 	case text != nil:
 		p.later(d, text, wantString)
 		m.File, m.content = path.Join(mountedFiles, path.Clean(b.name.text)), text.expr
@@ -85,7 +85,7 @@ func (p *parser) mount(d *serviceDecl, b block) {
 		if m.Mode = uint32(mode); err != nil || mode == 0 {
 			p.rep.fail(c.has("mode").expr.Range(), `Write octal digits in quotes, such as "0400".`, "%.20q cannot be a mode", digits)
 		} else if m.Package != "" {
-			p.rep.fail(c.has("mode").nameAt, "Remove it: all users of the image may read them.", "the files of a package have no mode")
+			p.rep.fail(c.has("mode").nameAt, "Remove mode: all users in the image can read the files of a package.", "mode cannot be set for files that are mounted from a package")
 		}
 	}
 	p.addBind(d, m, b.name)
@@ -128,7 +128,7 @@ func (p *parser) addBind(d *serviceDecl, b bindDecl, at located) {
 	b.At = path.Clean(at.text)
 	switch {
 	case !d.HasImage():
-		p.rep.fail(b.at, "A program without an image keeps its data in self.state, shares them by a fileset, and finds files at package.NAME.", "service %q has no image to mount this into", d.Name)
+		p.rep.fail(b.at, "A program without an image needs no mounts. It keeps its data in self.state, shares data through a fileset, and finds the files of a package at package.NAME.", "service %q has no image into which a volume or file could be mounted", d.Name)
 	case !path.IsAbs(b.At) || b.At == "/" || len(b.At) > maxBindPath || strings.ContainsAny(b.At, "\x00\n\\"):
 		p.rep.fail(at.at, `Write an absolute path in the image, such as "/data".`, "nothing can be mounted at %.80q", at.text)
 	case len(d.binds) == maxBinds:
@@ -152,7 +152,7 @@ func (p *parser) attachBinds() {
 		var list []state.Bind
 		for _, b := range d.binds {
 			if taken[b.At] {
-				p.rep.fail(b.at, "Remove one of the two.", "service %q mounts two things at %s", d.Name, b.At)
+				p.rep.fail(b.at, "Remove one of the two volumes or mounts, or change its path.", "service %q has two volumes or mounts at %s", d.Name, b.At)
 			}
 			if b.Shared != "" && !d.IsImageServer() {
 				p.useVolume(d, &b)
@@ -170,7 +170,7 @@ func (p *parser) useVolume(d *serviceDecl, b *bindDecl) {
 	if v == nil || v.Type != types.Volume {
 		if !p.rep.full() {
 			volumes := slices.DeleteFunc(p.serviceNames(), func(name string) bool { return p.services[name].Type != types.Volume })
-			p.rep.fail(b.at, suggest.WayOut(b.Shared, volumes, `Add a service with type = "volume", and name it in from.`), "there is no volume %.80q", b.Shared)
+			p.rep.fail(b.at, suggest.WayOut(b.Shared, volumes, `Add a service with type = "volume", and write its name in from.`), "there is no volume %.80q", b.Shared)
 		}
 		return
 	}

@@ -47,21 +47,21 @@ func whyOnePerNode(d *serviceDecl) (why, hint string) {
 	const remove = "Remove per_node."
 	switch {
 	case d.Type == types.Job || d.OnDemand != nil && (d.OnDemand.Schedule != "" || d.OnDemand.Every > 0):
-		return "one process does each of its runs", remove
+		return "each run of a job or a scheduled service is a single process", remove
 	case d.Type != types.Process:
-		return "it is no process and no image", remove
+		return "the service is neither a process nor an image", remove
 	case d.State != nil:
-		return "its state belongs to one process", "Keep the data in a database, or remove per_node."
+		return "the service's state belongs to one process", "Keep the data in a database, or remove per_node."
 	case d.Exclusive != nil && *d.Exclusive:
-		return "it is exclusive, so only one may run", "Remove one of the two."
+		return "the service is exclusive, so only one instance may run", "Remove either exclusive or per_node."
 	case d.OnDemand != nil:
-		return "it runs on demand, and a connection wakes only one instance", remove
+		return "the service runs on demand, and a connection wakes only one instance", remove
 	case len(d.provided) > 0:
-		return "it provides a container, whose services live in one process", remove
+		return "the service provides a container for other services, which must all be in one process", remove
 	case slices.ContainsFunc(d.Ports, func(p *Port) bool { return p.Bound }):
-		return "it binds its port itself, which only one process can", "Remove listen, and give the program its port by self.port.NAME."
+		return "the service binds its port itself, which only one process can do", "Remove listen, and pass the port number to the program with self.port.NAME."
 	case slices.ContainsFunc(d.IDs, func(resource string) bool { return resource != "uids" }):
-		return "its instances on a node would get the same ids", "Compute the number from self.index, or remove per_node."
+		return "the service's instances on a node would get the same ids", "Compute the number from self.index, or remove per_node."
 	}
 	return "", ""
 }

@@ -35,18 +35,18 @@ func secretRoot(root step, rep *Reporter) bool {
 	if root.name != "secret" {
 		return false
 	}
-	rep.fail(root.at, "Use it in env, files or settings of a service: only the nodes of that service learn its value.", "secret. is not known here")
+	rep.fail(root.at, "Use a secret only in env, files or settings of a service. Only the nodes that run that service get the secret's value.", "secret. is not known here: a secret cannot be used in this attribute")
 	return true
 }
 
 func (n names) checkSecret(path []step, rep *Reporter) {
 	switch {
 	case n.seen != "":
-		rep.fail(path[0].at, "Use it in env, or name it in secrets and have the program read the file.", "everybody on the node could read a secret in %s", n.seen)
+		rep.fail(path[0].at, "Pass the secret in env, or list it in secrets and let the program read it from a file.", "everybody on the node could read a secret in %s", n.seen)
 	case len(path) < 2:
-		rep.fail(path[0].at, `Write its name out: secret.db, or secret["db"].`, "the name of the secret is missing")
+		rep.fail(path[0].at, `Write the secret's name literally: secret.db, or secret["db"].`, "the name of the secret is missing")
 	case !state.ValidSecret(path[1].name):
-		rep.fail(path[1].at, "Secrets have names of letters, digits, hyphens and underscores.", "%q cannot be the name of a secret", path[1].name)
+		rep.fail(path[1].at, "The name of a secret consists of letters, digits, hyphens and underscores.", "%q cannot be the name of a secret", path[1].name)
 	case n.placed != "" && !n.secrets.Any && n.secrets.Versions[path[1].name] == 0:
 		NoSecret(path[1].name, path[1].at, n.secrets, rep)
 	}
@@ -54,9 +54,9 @@ func (n names) checkSecret(path []step, rep *Reporter) {
 
 // NoSecret adds the error that a secret is not set.
 func NoSecret(name string, at hcl.Range, known Secrets, rep *Reporter) {
-	hint := "Set it: isonomia secret set " + name
+	hint := "Set the secret: isonomia secret set " + name
 	if s := suggest.Name(name, state.SortedKeys(known.Versions)); s != "" {
-		hint = fmt.Sprintf("Did you mean secret.%s? Or set it: isonomia secret set %s", s, name)
+		hint = fmt.Sprintf("Did you mean secret.%s? Or set the secret: isonomia secret set %s", s, name)
 	}
 	rep.fail(at, hint, "secret %q is not set", name)
 }
@@ -80,7 +80,7 @@ func checkBlind(expr hcl.Expression, rep *Reporter) {
 		for _, part := range operands {
 			rep.spend(at, parts(part))
 			if slices.ContainsFunc(part.Variables(), mayBeSecret) {
-				rep.fail(at, "Give the program the secret as it is.", "%s would need the value of a secret, which is not known here", what)
+				rep.fail(at, "Pass the secret to the program unchanged.", "%s would need the value of a secret, which is not known when the model is evaluated", what)
 				return
 			}
 		}
@@ -106,7 +106,7 @@ func checkBlind(expr hcl.Expression, rep *Reporter) {
 func (p *parser) secrets(d *serviceDecl, a *attribute) {
 	for _, name := range p.read.stringsOf(a, nil) {
 		if !state.ValidSecret(name.text) {
-			p.rep.fail(name.at, "Secrets have names of letters, digits, hyphens and underscores.", "%q cannot be the name of a secret", name.text)
+			p.rep.fail(name.at, "The name of a secret consists of letters, digits, hyphens and underscores.", "%q cannot be the name of a secret", name.text)
 		}
 		d.Run.Secrets = append(d.Run.Secrets, Named{name.text, name.at})
 	}

@@ -62,7 +62,7 @@ func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 		return n.literal(cty.StringVal(string(content)), call.Range())
 	}
 	if slices.Contains(n.filling, name) || len(n.filling) == maxTextDepth {
-		n.read.rep.fail(call.Range(), "Write one of the texts out.", "templates are inside each other without an end, or too deep (more than %d): %s", maxTextDepth, strings.Join(append(slices.Clone(n.filling), name), " -> "))
+		n.read.rep.fail(call.Range(), "Remove one of the nested template() calls, and write its text directly.", "templates include each other in a cycle, or are nested too deep (more than %d): %s", maxTextDepth, strings.Join(append(slices.Clone(n.filling), name), " -> "))
 		return nothing
 	}
 	t := n.template(name, content)
@@ -74,7 +74,7 @@ func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 		n.filled = 0
 	}
 	if n.filled += len(content) + len(name); len(n.filling) > 0 && n.filled > maxFilled {
-		n.read.rep.exceeded(call.Range(), fmt.Errorf("the template has more than %d MiB with the templates in it", maxFilled>>20))
+		n.read.rep.exceeded(call.Range(), fmt.Errorf("the template is larger than %d MiB together with the templates that it includes", maxFilled>>20))
 	}
 	n.read.rep.exceeded(call.Range(), n.read.rep.steps().SpendOn(t.text))
 	n.filling = append(n.filling, name)
@@ -114,8 +114,8 @@ func (r *reader) noteVerbatim(content []byte, at hcl.Range) {
 		}
 	}
 	if len(r.verbatim) < maxDiagnostics {
-		r.verbatim = append(r.verbatim, Diagnostic{Severity: SeverityWarning, Summary: "the file has " + what + ", which file() passes on", Subject: toRange(at),
-			Hint: "If that is not meant, save it as UTF-8 without a mark and with LF line ends, or use template()."})
+		r.verbatim = append(r.verbatim, Diagnostic{Severity: SeverityWarning, Summary: "the file has " + what + ", which file() passes on unchanged", Subject: toRange(at),
+			Hint: "If that is not intended, save the file as UTF-8 without a byte order mark and with LF line endings, or use template()."})
 	}
 }
 
@@ -141,23 +141,23 @@ func (n *named) content(call *hclsyntax.FunctionCallExpr) (name string, content 
 	}
 	name = path.Clean(v.AsString())
 	if !localPath(name) {
-		r.rep.fail(arg.Range(), "Name a file inside the model's directory, with slashes: "+example+".", "%q is not a file of the model", v.AsString())
+		r.rep.fail(arg.Range(), "Name a file inside the model's directory, with slashes: "+example+".", "%q is not a file in the model's directory", v.AsString())
 		return "", nil, false
 	}
 	content, there := r.src.Files[name]
 	if !there && r.text != nil {
 		var err error
 		if content, err = r.text(name); err != nil {
-			r.rep.fail(arg.Range(), "Names begin in the directory of the model.", "%v", err)
+			r.rep.fail(arg.Range(), "File names are relative to the directory of the model.", "%v", err)
 			return "", nil, false
 		}
 		r.src.Files[name], there = content, true
 	}
 	switch {
 	case !there:
-		r.rep.fail(arg.Range(), "Deploy through the command line, which sends it.", "the file %q did not come with the model", name)
+		r.rep.fail(arg.Range(), "Deploy with the isonomia command, which sends this file together with the model.", "the file %q was not sent with the model", name)
 	case !utf8.Valid(content) || bytes.IndexByte(content, 0) >= 0:
-		r.rep.fail(arg.Range(), "Put it into a package.", "the file %q is not a text", name)
+		r.rep.fail(arg.Range(), "Put binary files into a package.", "the file %q is not a text file", name)
 	default:
 		return name, content, true
 	}

@@ -58,14 +58,14 @@ func (p *parser) checkLinks(d *serviceDecl) {
 	for _, l := range d.links {
 		target, ok := p.services[l.target.text]
 		if ok && target.Type == types.Package {
-			p.rep.fail(l.target.at, fmt.Sprintf("Remove it from %s. package.%s is the path of its files.", l.relation, l.target.text), "service %q names %q in %s, which is a package and does not run", d.Name, l.target.text, l.relation)
+			p.rep.fail(l.target.at, fmt.Sprintf("Remove the package from %s. Use package.%s to get the path of its files.", l.relation, l.target.text), "service %q names %q in %s, but that is a package, which does not run", d.Name, l.target.text, l.relation)
 		}
 		if ok || p.rep.full() {
 			continue
 		}
 		p.rep.add(Diagnostic{Summary: fmt.Sprintf("there is no service %q", l.target.text), Subject: toRange(l.target.at),
-			Detail: fmt.Sprintf("Service %q names it in %s.", d.Name, l.relation),
-			Hint:   suggest.WayOut(l.target.text, slices.DeleteFunc(p.serviceNames(), func(s string) bool { return s == d.Name }), "Add it, or remove it here.")})
+			Detail: fmt.Sprintf("Service %q lists the missing service in %s.", d.Name, l.relation),
+			Hint:   suggest.WayOut(l.target.text, slices.DeleteFunc(p.serviceNames(), func(s string) bool { return s == d.Name }), "Add the missing service to the model, or remove its name here.")})
 	}
 }
 
@@ -88,7 +88,7 @@ func checkRun(rep *Reporter, d *serviceDecl) {
 	case types.Runs(d.Type) && d.Run == nil:
 		rep.fail(d.Range, `Add run { command = ["bin/program"] }.`, "service %q is a %s and has no run block", d.Name, d.Type)
 	case !types.Runs(d.Type) && d.Run != nil && !d.IsImageServer():
-		rep.fail(d.Run.Range, `Remove it: the module knows what to run. Or make the service of type = "process".`, "service %q of type %q cannot have a run block", d.Name, d.Type)
+		rep.fail(d.Run.Range, `Remove the run block, because the service's type decides what runs. Or give the service type = "process".`, "service %q of type %q cannot have a run block", d.Name, d.Type)
 	}
 	checkBuild(rep, d)
 }
@@ -101,7 +101,7 @@ func ownPorts(rep *Reporter, d *serviceDecl) string {
 		switch other := first[port.To]; {
 		case port.To == 0:
 		case other != nil:
-			rep.fail(port.Range, "Remove one of the two: the program listens once.", "ports %q and %q both lead to %d", other.Name, port.Name, port.To)
+			rep.fail(port.Range, "Remove one of the two ports: each port of the program needs only one port block.", "ports %q and %q both lead to the program's port %d", other.Name, port.Name, port.To)
 		default:
 			first[port.To] = port
 			own = append(own, fmt.Sprintf("%s=%d", port.Name, port.To))
@@ -118,29 +118,29 @@ func checkModule(rep *Reporter, d *serviceDecl) {
 		return
 	}
 	if d.Type == types.Dysnomia && d.Settings[types.DysnomiaModule.String()] == nil {
-		rep.fail(d.Range, `Add settings = { module = "mongo-database" }, with the name of an executable on the nodes or in the package.`, "service %q does not name its module", d.Name)
+		rep.fail(d.Range, `Add settings = { module = "mongo-database" }, with the name of an executable on the nodes or in the package.`, "service %q does not name its Dysnomia module", d.Name)
 	}
 	if d.Type == types.SystemdUnit && len(d.Packages) == 0 {
-		rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", with a file such as %s.service.`, d.Name, d.Name), "service %q has no package with units", d.Name)
+		rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", with a file such as %s.service.`, d.Name, d.Name), "service %q has no package with systemd units", d.Name)
 	}
 	if d.Health != nil {
-		rep.fail(d.Health.Range, "Remove it: the module looks after it.", "service %q of type %q cannot have a health block", d.Name, d.Type)
+		rep.fail(d.Health.Range, "Remove the health block: the module for this type of service checks its health.", "service %q of type %q cannot have a health block", d.Name, d.Type)
 	}
 	for _, port := range d.Ports {
 		if port.To != 0 && !d.IsImageServer() {
-			rep.fail(port.Range, `Remove to: its module knows how it listens.`, `a port of a service of type %q cannot have the attribute to`, d.Type)
+			rep.fail(port.Range, `Remove the attribute "to": the module for this type of service decides how it listens.`, `a port of a service of type %q cannot have the attribute "to"`, d.Type)
 		}
 		if port.Handed {
-			rep.fail(port.Range, `Remove listen: its module knows how it listens.`, `a service of type %q cannot have listen = "fds"`, d.Type)
+			rep.fail(port.Range, `Remove listen: the module for this type of service decides how it listens.`, `a service of type %q cannot have listen = "fds"`, d.Type)
 		}
 	}
 	switch {
 	case m.Ports == 0 && len(d.Ports) > 0:
-		rep.fail(d.Ports[0].Range, "Remove it: what it needs is on its node.", "service %q of type %q cannot have a port", d.Name, d.Type)
+		rep.fail(d.Ports[0].Range, "Remove the port block: a service of this type uses a server or files on its node, and does not listen itself.", "service %q of type %q cannot have a port", d.Name, d.Type)
 	case m.Ports > 0 && len(d.Ports) < m.Ports:
 		rep.fail(d.Range, `Add port "main" {}.`, "service %q of type %q has no port", d.Name, d.Type)
 	case m.Ports > 0 && len(d.Ports) > m.Ports:
-		rep.fail(d.Ports[m.Ports].Range, "Remove it.", "service %q of type %q can have one port only", d.Name, d.Type)
+		rep.fail(d.Ports[m.Ports].Range, "Remove the extra port blocks.", "service %q of type %q can have one port only", d.Name, d.Type)
 	}
 }
 
@@ -158,9 +158,9 @@ func checkHealth(rep *Reporter, d *serviceDecl) {
 			rep.fail(d.healthPort.at, suggest.WayOut(h.Port, ports, fmt.Sprintf("Add port %q {} to the service.", h.Port)), "service %q has no port %q", d.Name, h.Port)
 		}
 	case asks && len(ports) == 0:
-		rep.fail(h.Range, `Add port "http" {} to the service, or ask by command = [...].`, "the health check of service %q needs a port, and the service has none", d.Name)
+		rep.fail(h.Range, `Add port "http" {} to the service, or check its health with command = [...].`, "the health check of service %q needs a port, and the service has none", d.Name)
 	case asks && len(ports) > 1:
-		rep.fail(h.Range, fmt.Sprintf("Add port = %q; there are %s.", ports[0], suggest.Listing(ports)), "health of service %q does not say which port to check", d.Name)
+		rep.fail(h.Range, fmt.Sprintf("Add port = %q to the health block. The service's ports are %s.", ports[0], suggest.Listing(ports)), "the health block of service %q does not say which port to check", d.Name)
 	case asks:
 		h.Port = ports[0]
 	}
@@ -180,10 +180,10 @@ func checkState(rep *Reporter, d *serviceDecl) {
 	}
 	note := Noted(d.stateAt, "its state")
 	if d.stateAt == d.Range {
-		note = Noted(d.Range, "a %s has state unless it says otherwise", d.Type)
+		note = Noted(d.Range, "a service of type %s has managed state by default", d.Type)
 	}
 	rep.add(Diagnostic{Summary: fmt.Sprintf("service %q has managed state and more than one instance", d.Name), Subject: toRange(d.instancesAt),
-		Detail: "Managed state is in one place at a time.", Hint: "Write instances = 1, or state { managed = false }.",
+		Detail: "Managed state can be on only one node at a time.", Hint: "Write instances = 1, or state { managed = false }.",
 		Related: []Range{note}})
 }
 
@@ -203,10 +203,10 @@ func (p *parser) checkPins() {
 		case p.rep.full():
 			return
 		case !ok:
-			p.rep.fail(at, suggest.WayOut(name, p.serviceNames(), "Remove it: the model has no services."), "pin names the service %q, which does not exist", name)
+			p.rep.fail(at, suggest.WayOut(name, p.serviceNames(), "Remove the pin: the model has no services."), "pin names the service %q, which does not exist", name)
 		case d.Instances > len(dist.Pin[name]) && len(dist.Pin[name]) > 0:
 			p.rep.add(Diagnostic{Summary: fmt.Sprintf("service %q has %d instances and is pinned to %d nodes", name, d.Instances, len(dist.Pin[name])),
-				Detail: "A node runs at most one instance of a service.", Hint: "Pin it to more nodes, or lower instances.", Subject: toRange(at),
+				Detail: "A node runs at most one instance of a service.", Hint: "Pin the service to more nodes, or lower instances.", Subject: toRange(at),
 				Related: []Range{Noted(d.instancesAt, "its instances")}})
 		}
 	}
@@ -247,7 +247,7 @@ func (p *parser) checkLocalUses(d *serviceDecl) {
 	for _, e := range d.exprs {
 		for _, t := range syntax.Variables(e.expr) {
 			if alias, output, at, ok := LocalOutput(t, target); ok {
-				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: it is valid only on the node of service %q", alias, output, d.ConnectsTo[alias])
+				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: this value is valid only on the node of service %q", alias, output, d.ConnectsTo[alias])
 			}
 		}
 	}
@@ -421,9 +421,9 @@ func orderEdges(services map[string]*serviceDecl, name string) []edge {
 }
 
 func tellCycle(rep *Reporter, cycle []edge) {
-	d := Diagnostic{Subject: toRange(cycle[0].target.at), Hint: "Remove one of the links. A service that needs only the address can use connects_to."}
+	d := Diagnostic{Subject: toRange(cycle[0].target.at), Hint: "Remove one of these dependencies. A service that needs only another service's address can use connects_to instead."}
 	if len(cycle) == 1 {
-		d.Summary = fmt.Sprintf("service %q waits for itself", cycle[0].from)
+		d.Summary = fmt.Sprintf("service %q waits for itself, because it depends on itself", cycle[0].from)
 		rep.add(d)
 		return
 	}
@@ -438,7 +438,7 @@ func tellCycle(rep *Reporter, cycle []edge) {
 	if len(cycle) > most {
 		path = append(path, fmt.Sprintf("... (%d more)", len(cycle)-most-1), path[0])
 	}
-	d.Summary = "services wait for each other: " + strings.Join(path, " -> ")
+	d.Summary = "services wait for each other in a dependency cycle: " + strings.Join(path, " -> ")
 	rep.add(d)
 }
 

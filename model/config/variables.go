@@ -118,7 +118,7 @@ func (p *parser) variables(blocks []block) map[string]*variable {
 func (p *parser) variable(b block) *variable {
 	v := &variable{name: b.name.text, at: b.at, typ: cty.DynamicPseudoType}
 	if !hclsyntax.ValidIdentifier(v.name) || v.name == "system" {
-		p.rep.fail(b.name.at, `Use letters, digits, hyphens and underscores, and not "system", which names the system as a whole.`, "%q cannot be the name of a variable", v.name)
+		p.rep.fail(b.name.at, `Use letters, digits, hyphens and underscores. The name "system" is reserved for the name of the system.`, "%q cannot be the name of a variable", v.name)
 		v.bad = true
 	}
 	c := p.read.content(b.body, shape("variable", fmt.Sprintf("variable %q", v.name)))
@@ -166,7 +166,7 @@ func (p *parser) readGiven(declared map[string]*variable) {
 	var given Given
 	if raw, ok := p.src.Files[GivenFile]; ok {
 		if err := json.Unmarshal(raw, &given); err != nil {
-			p.rep.fail(NoRange, "Deploy with an isonomia of the same version as the node's.", "the values of variables cannot be read: %v", err)
+			p.rep.fail(NoRange, "Deploy with an isonomia program of the same version as the node.", "the values of variables cannot be read: %v", err)
 			return
 		}
 	}
@@ -187,9 +187,9 @@ func (p *parser) readGiven(declared map[string]*variable) {
 		case v != nil:
 			v.given = &givenValue{text: a.Value, from: "--var"}
 		case a.Name == "system":
-			p.rep.fail(NoRange, fmt.Sprintf("Write --system %s.", a.Value), "--var cannot name the system")
+			p.rep.fail(NoRange, fmt.Sprintf("Write --system %s.", a.Value), "--var cannot set the name of the system")
 		default:
-			p.rep.fail(NoRange, suggest.WayOut(a.Name, state.SortedKeys(declared), fmt.Sprintf("Declare it in the model: variable %q {}.", a.Name)), "--var %s=...: the model has no variable %q", a.Name, a.Name)
+			p.rep.fail(NoRange, suggest.WayOut(a.Name, state.SortedKeys(declared), fmt.Sprintf("Declare the variable in the model: variable %q {}.", a.Name)), "--var %s=...: the model has no variable %q", a.Name, a.Name)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func (p *parser) varsFile(name string, declared map[string]*variable) {
 			v.given = &givenValue{expr: a.expr, at: a.expr.Range()}
 		default:
 			p.rep.add(Diagnostic{Severity: SeverityWarning, Summary: fmt.Sprintf("the model has no variable %q", key), Subject: toRange(a.nameAt),
-				Hint: suggest.WayOut(key, state.SortedKeys(declared), fmt.Sprintf("Declare it in the model: variable %q {}.", key))})
+				Hint: suggest.WayOut(key, state.SortedKeys(declared), fmt.Sprintf("Declare the variable in the model: variable %q {}.", key))})
 		}
 	}
 }
@@ -236,14 +236,14 @@ func (v *variable) settle(r *reader) {
 	case err != nil:
 		said := ""
 		if v.given != nil && v.given.expr == nil {
-			said = fmt.Sprintf("It was given by %s.", v.given.from)
+			said = fmt.Sprintf("The value was given by %s.", v.given.from)
 		}
 		r.rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q cannot have this value: %v", v.name, err), Detail: said, Subject: toRange(at),
-			Hint: fmt.Sprintf("Its type is %s.", typeexpr.TypeString(v.typ))})
+			Hint: fmt.Sprintf("The variable's type is %s.", typeexpr.TypeString(v.typ))})
 	case converted.IsNull() && !v.nullable:
-		r.rep.fail(at, "Give it a value, or remove nullable = false.", "variable %q cannot be null", v.name)
+		r.rep.fail(at, "Give the variable a value, or remove nullable = false.", "variable %q cannot be null", v.name)
 	case limits.Size(converted) > maxNamedValue:
-		r.rep.fail(at, "Put large data into a package.", "variable %q has more than %d KB", v.name, maxNamedValue>>10)
+		r.rep.fail(at, "Put large data into a package instead of the model.", "variable %q has more than %d KB", v.name, maxNamedValue>>10)
 	default:
 		if v.given != nil && v.given.expr == nil && converted.Type() == cty.Number && !converted.IsNull() {
 			converted = written.Mark(converted, v.given.text) // 24.10 stays what it is
@@ -257,7 +257,7 @@ func (v *variable) chosen(r *reader) (cty.Value, hcl.Range, bool) {
 	g := v.given
 	if g == nil && v.fallback == nil {
 		r.rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q has no value", v.name), Detail: v.description, Subject: toRange(v.at),
-			Hint: fmt.Sprintf("Give one: --var %s=VALUE, or %s = VALUE in a file NAME.auto.vars.hcl beside the model or one that --var-file names, or $%s%s. Or add a default.",
+			Hint: fmt.Sprintf("Give a value with --var %s=VALUE, with %s = VALUE in a file NAME.auto.vars.hcl beside the model or in a --var-file, or with $%s%s. Or add a default to the variable.",
 				v.name, v.name, VariablePrefix, v.name)})
 		return cty.NilVal, v.at, false
 	}
@@ -281,7 +281,7 @@ func (v *variable) chosen(r *reader) (cty.Value, hcl.Range, bool) {
 			return cty.NilVal, at, false
 		}
 		if failed.HasErrors() || len(parsed.Variables()) > 0 {
-			r.rep.fail(at, fmt.Sprintf(`Write it as in the model, in single quotes for the shell: '%s=["a", "b"]'. Its type is %s.`, v.name, typeexpr.TypeString(v.typ)),
+			r.rep.fail(at, fmt.Sprintf(`Write the value in HCL syntax, in single quotes for the shell: '%s=["a", "b"]'. The variable's type is %s.`, v.name, typeexpr.TypeString(v.typ)),
 				"the value that %s gives to variable %q cannot be read", g.from, v.name)
 			return cty.NilVal, at, false
 		}
@@ -364,6 +364,6 @@ func (p *parser) checkRule(v *variable, rule content) {
 	case v.fallback != nil:
 		at = v.fallback.expr.Range()
 	}
-	p.rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q: %s", v.name, strings.TrimSuffix(text, ".")), Detail: detail, Hint: "Give it another value.",
+	p.rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q: %s", v.name, strings.TrimSuffix(text, ".")), Detail: detail, Hint: "Give the variable another value.",
 		Subject: toRange(at), Related: []Range{Noted(condition.expr.Range(), "what must hold")}})
 }

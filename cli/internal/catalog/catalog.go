@@ -168,7 +168,7 @@ func (p *page) entry(s api.GraphService) {
 	p.printf(`<article id="%[1]s" data-shape="%[2]s"><div class="about"><h3><a href="#%[1]s">%[3]s</a> <small>%[4]s</small></h3>`,
 		diagram.ServiceID(s.Name), diagram.ShapeOf(s), diagram.Title(s), cmp.Or(s.ShownType, s.Type))
 	if s.Obsolete {
-		s.Description = "It is no longer in the model."
+		s.Description = "The service is no longer in the model."
 	}
 	if s.Description != "" {
 		p.printf(`<p dir="auto">%s</p>`, s.Description)

@@ -79,7 +79,7 @@ func (t *translator) keepsBuild(s, maker *service) bool {
 	switch {
 	case (wanted || lacksSources || p.fromCluster) && isDeployed && t.keepPackages(s.name):
 	case p.fromCluster:
-		t.fail(s.at, needsCheckout, "%s has no deployed image, and cannot be built from the stored project", s.Name)
+		t.fail(s.at, needsCheckout, "service %s has no deployed image, and the image cannot be built from the copy of the project that the cluster stores", s.Name)
 		return true
 	default:
 		return false
@@ -98,7 +98,7 @@ func (t *translator) keepArchive(s *service, archive string) {
 	if _, isKept := t.project.keptPath(archive); isKept && t.keepPackages(s.name) {
 		t.noteKept(s.at.in("image"), s.Image, "image")
 	} else if t.project.fromCluster {
-		t.fail(s.at.in("image"), needsCheckout, "%s has no deployed image", s.Name)
+		t.fail(s.at.in("image"), needsCheckout, "service %s has no deployed image", s.Name)
 	}
 }
 
@@ -123,12 +123,12 @@ func (t *translator) keepsImage(s *service) time.Duration {
 			return ForEver
 		}
 		if s.Build == nil {
-			t.warn(s.at.in("pull_policy"), "To keep a version, write its tag.", "each deploy looks up the tag latest, as the Compose specification says")
+			t.warn(s.at.in("pull_policy"), "To stay on one version of the image, write that version's tag instead of latest.", "each deploy looks up the tag latest, as the Compose specification says")
 		}
 	}
 	_, every, err := s.GetPullPolicy()
 	if err != nil {
-		t.warn(s.at.in("pull_policy"), "Write it as in every_12h.", "pull_policy has no effect: %v", err)
+		t.warn(s.at.in("pull_policy"), "Write a pull_policy such as every_12h.", "pull_policy has no effect: %v", err)
 	}
 	return every
 }
@@ -170,7 +170,7 @@ func (t *translator) build(s *service) *Build {
 		if t.variables.token.MatchString(arg) {
 			b.env = append(b.env, t.variables.reveal(arg))
 			arg, _, _ = strings.Cut(arg, "=")
-			t.warn(at.in("args", arg), "Use secrets in build.", "the image may keep the password in %s", arg)
+			t.warn(at.in("args", arg), "Pass the password to the build with build.secrets instead of build.args.", "the image may keep the password in %s", arg)
 		}
 		flag("build-arg", arg)
 	}
@@ -178,7 +178,7 @@ func (t *translator) build(s *service) *Build {
 		secret, variable := t.project.spec.Secrets[ref.Source], fmt.Sprintf("BUILD_SECRET_%d", i)
 		from := "src=" + secret.File
 		if secret.External {
-			t.fail(at.in("secrets"), "Give it a file or a variable.", "a build cannot read the external secret %s", ref.Source)
+			t.fail(at.in("secrets"), "Define the secret with file or environment instead of external.", "a build cannot read the external secret %s", ref.Source)
 		} else if secret.File == "" {
 			from, b.env = "env="+variable, append(b.env, variable+"="+t.variables.reveal(t.secretText(ref.Source)))
 		}
@@ -191,7 +191,7 @@ func (t *translator) build(s *service) *Build {
 func (t *translator) dockerfile(at place, c *types.BuildConfig) string {
 	for _, name := range state.SortedKeys(c.AdditionalContexts) {
 		if strings.HasPrefix(c.AdditionalContexts[name], types.ServicePrefix) {
-			t.fail(at.in("additional_contexts", name), "Use a stage of the same Dockerfile.", "another service cannot be a context")
+			t.fail(at.in("additional_contexts", name), "Use a stage of the same Dockerfile instead of the other service.", "additional_contexts cannot use another service as a build context")
 		}
 	}
 	if c.DockerfileInline != "" || isRemote(c.Context) {
@@ -199,7 +199,7 @@ func (t *translator) dockerfile(at place, c *types.BuildConfig) string {
 	}
 	file := dockerfileOf(c)
 	if !isFile(file) {
-		t.fail(at, "Correct context or dockerfile.", "%s does not exist", t.relative(file))
+		t.fail(at, "Correct the path in build.context or build.dockerfile.", "%s does not exist", t.relative(file))
 	}
 	return file
 }

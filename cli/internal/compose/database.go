@@ -18,17 +18,17 @@ func (t *translator) database(s *service) {
 		return
 	}
 	if !s.database.has("replicas") {
-		t.fail(s.database.at, "Write database: {replicas: 1}.", "database has no replicas")
+		t.fail(s.database.at, "Write database: {replicas: 1}.", "the database setting has no replicas key")
 	}
 	for _, word := range slices.Concat([]string(s.Command), s.image.Cmd) {
 		if engine := database.EngineOf(word); engine != "" && engine != state.EnginePostgreSQL {
-			t.fail(s.database.at, "Write mirror: true in its place.", "only PostgreSQL can have replicas, not %s", word)
+			t.fail(s.database.at, "Replace the database setting with mirror: true.", "only PostgreSQL can have replicas, not %s", word)
 			break
 		}
 	}
 	t.set(s.database.at, "database", string(state.EnginePostgreSQL))
 	t.pass(s.database, "replicas", "strict")
-	const why = "With replicas the server is no container, but an unprivileged process in its node's network."
+	const why = "With replicas, the database server does not run in a container. It runs as an unprivileged process that uses its node's network."
 	for _, key := range []string{"extra_hosts", "read_only", "sysctls", "ulimits"} {
 		if t.docs.written(s.at.in(key)) != nil {
 			t.warn(s.at.in(key), why, "%s has no effect on %s", key, s.Name)

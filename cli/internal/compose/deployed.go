@@ -70,7 +70,7 @@ func (p *Project) restore(value storedValue, shell types.Mapping) string {
 			pw.value = p.deployedSecret(stored.Secret)
 		}
 		if pw.value == "" {
-			p.fail(nil, "Set "+stored.Name+", or restore the file that has it.", "the secret %s of the last deployment does not exist any more", stored.Secret)
+			p.fail(nil, "Set "+stored.Name+", or restore the file that defines this variable.", "the secret %s of the last deployment does not exist any more", stored.Secret)
 		}
 		return p.variables.add(pw)
 	})
@@ -106,8 +106,8 @@ func (p *Project) keptEnvFile(path string, use envFileUse, service string) (kept
 		}
 	}
 	if ok && !p.fromCluster && len(kept.Values) > 0 {
-		p.add(config.SeverityWarning, config.Range{}, "To do without them, create it as an empty file.",
-			fmt.Sprintf("%s is missing here, so its variables keep the values of generation %d", kept.Path, p.deployed.Generation))
+		p.add(config.SeverityWarning, config.Range{}, "To deploy without these variables, create the env file as an empty file.",
+			fmt.Sprintf("the env file %s is missing here, so its variables keep the values that were deployed in generation %d", kept.Path, p.deployed.Generation))
 	}
 	return kept, ok
 }
@@ -138,8 +138,8 @@ func (p *Project) warnOfMissingOverride() {
 	}
 	for _, name := range p.deployed.Project.Main {
 		if slices.Contains(overrideNames, name) && firstIn(p.Dir, overrideNames) == "" {
-			p.add(config.SeverityWarning, config.Range{}, "To keep them, get the file back with the command config show.",
-				fmt.Sprintf("%s is missing here, so the settings that it gave generation %d end", name, p.deployed.Generation))
+			p.add(config.SeverityWarning, config.Range{}, "To keep these settings, get the file back from the cluster with the command config show.",
+				fmt.Sprintf("the override file %s is missing here, so the settings that it added to generation %d no longer apply", name, p.deployed.Generation))
 		}
 	}
 }
@@ -180,7 +180,7 @@ func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
 			continue
 		}
 		kept[name] = p.restore(value, nil)
-		p.add(config.SeverityWarning, config.Range{}, "To empty it, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
+		p.add(config.SeverityWarning, config.Range{}, "To make the variable empty, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
 	}
 	return kept
 }
@@ -224,7 +224,7 @@ func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
 	}
 	for _, name := range withoutDefault(written.Value) {
 		if t.variables.unset[name] && d.setsSecret(variable, `\w+`) {
-			t.fail(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To empty it, write "+name+"= into .env.",
+			t.fail(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To make the variable empty, write "+name+"= into .env.",
 				"the variable %s is not set, so %s would lose its deployed password", name, variable)
 		}
 	}
@@ -240,7 +240,7 @@ func (p *Project) includedValue(name string) (value string, ok bool) {
 		}
 		next := p.restore(stored, nil)
 		if ok && next != value {
-			p.fail(nil, "Restore them, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
+			p.fail(nil, "Restore the missing env files, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
 		}
 		value, ok = cmp.Or(value, next), true
 	}

@@ -82,6 +82,6 @@ func (t *translator) keepPackages(service string) bool {
 // noteKept warns of something that is missing in a checkout. Without a checkout, that is expected of everything.
 func (t *translator) noteKept(at place, missing, what string) {
 	if !t.project.fromCluster {
-		t.add(config.SeverityWarning, t.docs.position(at), "", fmt.Sprintf("%s is missing here, so the %s of generation %d stays", missing, what, t.project.deployed.Generation))
+		t.add(config.SeverityWarning, t.docs.position(at), "", fmt.Sprintf("%s is missing here, so the %s that was deployed in generation %d is kept", missing, what, t.project.deployed.Generation))
 	}
 }

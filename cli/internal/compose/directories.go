@@ -30,7 +30,7 @@ func (t *translator) warnOfDirectory(s *store) {
 	case s.isVolume && empty:
 		t.warn(s.at, useNodePath+t.copyCommands(s.path), copiedOnce, shown)
 	case s.isVolume: // a command for all of its files would replace newer ones
-		t.warn(s.at, "If no service writes to it, add :ro wherever it is mounted: then each deploy brings your edits. "+
+		t.warn(s.at, "If no service writes to this directory, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster. "+
 			"Otherwise copy files with isonomia cp. "+useNodePath, copiedOnce, shown)
 	case empty:
 		t.warn(s.at, useNodePath, "%s has no files, and those that you put there arrive only with the next deploy", shown)
@@ -66,7 +66,7 @@ func (t *translator) copyCommands(dir string) string {
 			writes := m.Type == types.VolumeTypeBind && !m.ReadOnly && filepath.Clean(m.Source) == dir
 			if writes && !s.isJob && !s.isServer() {
 				inside := s.name + ":" + path.Clean(m.Target)
-				return " Or copy them out and in:" + command(inside, local) + command(local, inside) // the first makes a missing directory
+				return " Or copy the files out of the container and back in:" + command(inside, local) + command(local, inside) // the first makes a missing directory
 			}
 		}
 	}

@@ -84,9 +84,9 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 		case err != nil:
 			p.add(config.SeverityError, lineIn(file, err), "Indent with spaces, and quote values with special characters.", err.Error())
 		case max(len(p.docs.all), len(p.Source.Files)) > maxDocuments:
-			p.add(config.SeverityError, rangeOf(file, &doc), "Merge some.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
+			p.add(config.SeverityError, rangeOf(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
 		case expandedSize(&doc, map[*yaml.Node]int{}) > maxExpanded:
-			p.add(config.SeverityError, rangeOf(file, &doc), "Nest fewer aliases, and none in itself.", fmt.Sprintf("the file expands to more than %d MiB", maxExpanded>>20))
+			p.add(config.SeverityError, rangeOf(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("the file is larger than %d MiB once its YAML aliases are expanded", maxExpanded>>20))
 		case len(doc.Content) > 0:
 			p.readNamed(document{file, doc.Content[0]}, dir, env)
 		}
@@ -110,9 +110,9 @@ func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
 	for _, n := range names {
 		name, _ := template.Substitute(n.Value, env.Resolve) // the loader reports that error, and a missing file
 		if file := joined(dir, name); isRemote(name) {
-			p.add(config.SeverityError, rangeOf(doc.file, n), "Download it into the project.", "only local files can be included")
+			p.add(config.SeverityError, rangeOf(doc.file, n), "Download the file into the project directory, and include that copy.", "only local files can be included")
 		} else if !p.mayInclude(file) {
-			p.add(config.SeverityError, rangeOf(doc.file, n), needsCheckout, "a stored project cannot include a file by its absolute path")
+			p.add(config.SeverityError, rangeOf(doc.file, n), needsCheckout, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
 		} else if name != "" && isFile(file) {
 			p.readDocument(file, filepath.Dir(file), env)
 		}
@@ -120,7 +120,7 @@ func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
 	p.docs.all = append(p.docs.all, doc)
 }
 
-const needsCheckout = "Deploy from a checkout of the project."
+const needsCheckout = "Deploy from a directory that has the project's files, such as a Git checkout."
 
 // noteIncludedEnvFiles finds the env files that the loader will read for an item of include.
 func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*yaml.Node, dir string, env types.Mapping) {
@@ -144,7 +144,7 @@ func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*y
 	}
 	for _, file := range files {
 		if !p.mayInclude(file) {
-			p.add(config.SeverityError, rangeOf(doc.file, item), needsCheckout, "a stored project cannot include an env file by its absolute path")
+			p.add(config.SeverityError, rangeOf(doc.file, item), needsCheckout, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
 		} else if !slices.Contains(p.includedEnvFiles, file) {
 			p.includedEnvFiles = append(p.includedEnvFiles, file)
 		}

@@ -37,7 +37,7 @@ func (t *translator) inner(outer settings, key string, known ...string) settings
 func (t *translator) mapping(at place, value any, known []string) settings {
 	values, ok := value.(map[string]any)
 	if !ok && value != nil {
-		t.fail(at, "Its keys are "+strings.Join(known, ", ")+".", "%s must be a mapping", at[len(at)-1])
+		t.fail(at, "The valid keys are "+strings.Join(known, ", ")+".", "%s must be a mapping", at[len(at)-1])
 	}
 	for key := range values {
 		if !slices.Contains(known, key) {
@@ -149,12 +149,12 @@ func (t *translator) constraints(s *service) {
 func (t *translator) constraint(at place, text string) {
 	found := comparison().FindStringSubmatch(text)
 	if found == nil {
-		t.fail(at, `Write it as in "zone == a".`, "%q is no constraint", text)
+		t.fail(at, `Write the constraint in the form "zone == a".`, "%q is not a valid constraint", text)
 		return
 	}
 	attribute := strings.NewReplacer("node.labels.", "", "engine.labels.", "", "node.platform.", "", "node.hostname", "name").Replace(found[1])
 	if strings.HasPrefix(attribute, "node.") {
-		t.warn(at, "Use node.hostname, or node.labels.NAME for an attribute.", "a constraint on %s has no effect here", attribute)
+		t.warn(at, "Use node.hostname for the name of a node, or node.labels.NAME for one of its attributes.", "a constraint on %s has no effect here", attribute)
 		return
 	}
 	if attribute == state.AttrArch {
@@ -199,7 +199,7 @@ func (t *translator) readEntries(s *service) {
 			e.port = targets[0]
 		}
 		if e.port == 0 && !elsewhere {
-			t.fail(e.at, fmt.Sprintf("Write ingress: {host: %s, port: 80}, with the port inside the container.", e.host), "the ingress of %s does not say which port", s.Name)
+			t.fail(e.at, fmt.Sprintf("Write ingress: {host: %s, port: 80}, with the port inside the container.", e.host), "the ingress of %s does not say which port receives the requests", s.Name)
 		}
 		t.resolveEntry(&e)
 		s.entries = append(s.entries, e)
@@ -242,7 +242,7 @@ func (t *translator) entry(e entry, seen map[string]string) {
 		switch text := t.value(e.at.in(key), e.values[key]); {
 		case !e.has(key) || slices.Contains(own, key) || seen[key] == text:
 		case seen[key] != "":
-			t.fail(e.at.in(key), "Give each service a path of its own, and say the rest once.", "two ingresses for %s differ in their %s", e.host, key)
+			t.fail(e.at.in(key), "Give each service a different path, and write the settings that apply to the whole host in only one ingress.", "two ingresses for the host %s differ in their %s setting", e.host, key)
 		default:
 			seen[key] = text
 			t.pass(e.settings, key)
@@ -258,7 +258,7 @@ func (t *translator) dns(s settings, host string, seen map[string]string) {
 	text := fmt.Sprint(s.values)
 	if seen["dns"] != "" {
 		if seen["dns"] != text {
-			t.fail(s.at, "Say it once.", "two ingresses for %s differ in their dns", host)
+			t.fail(s.at, "Write the dns setting only once.", "two ingresses for the host %s differ in their dns setting", host)
 		}
 		return
 	}
@@ -285,7 +285,7 @@ func (t *translator) asSecrets(at place, owner string, given map[string]any) map
 func (t *translator) asSecret(at place, owner, name string, value any) any {
 	text := fmt.Sprint(value)
 	if value == nil || text == "" {
-		t.fail(at.in(name), "Give it one, or remove it.", "%s has no value", name)
+		t.fail(at.in(name), "Give this entry a value, or remove the entry.", "%s has no value", name)
 	}
 	return t.withSecrets(at, t.variables.tokenFor(owner, name, text))
 }
@@ -304,7 +304,7 @@ func (t *translator) ingressSecrets(s settings) map[string]any {
 		if _, declared := t.project.spec.Secrets[name]; declared {
 			values[key] = t.withSecrets(s.at.in(key), strings.TrimSpace(t.secretText(name)))
 		} else if s.has(key) {
-			t.fail(s.at.in(key), "Declare it under secrets at the top of the file.", "%s must be the name of a secret", key)
+			t.fail(s.at.in(key), "Declare the secret under secrets at the top of the Compose file.", "%s must be the name of a secret", key)
 		}
 	}
 	return values

@@ -26,7 +26,7 @@ func (t *translator) resolveEntry(e *entry) {
 		path := joined(t.project.Dir, file)
 		text, err := t.readSmallFile(e.at.in("upstream_ca"), path, func(path string) ([]byte, error) { return textfile.ReadFile(path, textfile.MaxSetting) })
 		if err != nil {
-			t.fail(e.at.in("upstream_ca"), "Name a file with certificates as PEM.", "%v", err)
+			t.fail(e.at.in("upstream_ca"), "Set upstream_ca to a file that contains certificates in PEM format.", "%v", err)
 		}
 		e.values["upstream_ca"] = t.remember(path, text)
 	}
@@ -39,15 +39,15 @@ func (t *translator) resolveEntry(e *entry) {
 func (t *translator) servedPackage(at place, dir string) string {
 	shown := t.relative(dir)
 	if t.kindOf(dir) != directoryPath {
-		t.fail(at, "Write files: ./public. The files of a volume or an image need a service that serves them.", "%s is no directory", shown)
+		t.fail(at, "Name a directory of the project, as in files: ./public. To publish files from a volume or an image, run a service that serves them.", "%s is not a directory", shown)
 		return ""
 	}
 	if _, hasProject := below(dir, t.project.Dir); hasProject {
-		t.fail(at, "Move the site into a directory of its own.", "serving %s would publish the whole project", shown)
+		t.fail(at, "Move the website's files into a subdirectory, and name that directory in files.", "serving %s would publish the whole project", shown)
 	}
 	for _, volume := range t.writable {
 		if _, inside := below(volume, dir); inside {
-			t.warn(at, "Let a service serve them.", "visitors do not see what services write to %s", shown)
+			t.warn(at, "To publish files that services write, run a service that serves this directory.", "visitors do not see what services write to %s", shown)
 			break
 		}
 	}
@@ -70,7 +70,7 @@ func (t *translator) resolveAuth(e *entry, address string) {
 		port = declared[0]
 	}
 	if port <= 0 {
-		t.fail(e.at.in("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port")
+		t.fail(e.at.in("forward_auth"), fmt.Sprintf("Write %s:80/%s, with the port inside the container.", name, path), "forward_auth does not say which port of the service to use")
 		return
 	}
 	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)

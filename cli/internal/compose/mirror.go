@@ -63,18 +63,18 @@ func sizeOf(value any) string {
 // refuseWithoutMirror fails for the settings that only a mirror has.
 func (t *translator) refuseWithoutMirror(layers []settings) {
 	if free := firstWith(layers, keyMirrorFree); free.has(keyMirrorFree) {
-		t.fail(free.at.in(keyMirrorFree), "Add mirror: true.", "mirror_free has no mirror to keep room on")
+		t.fail(free.at.in(keyMirrorFree), "Add mirror: true.", "mirror_free sets the free space on a mirror's disk, but there is no mirror")
 	}
 	if strict := firstWith(layers, keyStrict); t.isOn(strict, keyStrict) {
-		t.fail(strict.at.in(keyStrict), "Add mirror: true. For replicas, write database: {replicas: 1, strict: true}.", "strict has no mirror for writes to wait for")
+		t.fail(strict.at.in(keyStrict), "Add mirror: true. To make PostgreSQL wait for its replicas instead, write database: {replicas: 1, strict: true}.", "strict makes writes wait for a mirror, but there is no mirror")
 	}
 }
 
 // checkMirror tells of each line that asks for a mirror, and gets none in the parsed model.
 func (t *translator) checkMirror() {
 	const (
-		needsVolume = "Mount a named volume where the data are. The volumes of an image count too, but config check does not see them."
-		hasReplicas = "Remove it: the replicas of database protect these data."
+		needsVolume = "Mount a named volume at the path where the service keeps its data. Volumes that an image declares are mirrored too, but config check cannot see them."
+		hasReplicas = "Remove mirror: this data is already protected by the replicas in the database setting."
 	)
 	inVain := func(extension settings, hint, format string, args ...any) {
 		layers := t.layers(extension)
@@ -101,7 +101,7 @@ func (t *translator) checkMirror() {
 		switch store := t.stores[modelName(namedVolume+name)]; {
 		case !extension.has(keyMirror):
 		case store == nil:
-			inVain(extension, "Mount it in a service, without driver_opts.", "mirror has no effect on the volume %s", name)
+			inVain(extension, "Only a volume that a service mounts, and that has no driver_opts, can be mirrored.", "mirror has no effect on the volume %s", name)
 		case store.ofServer:
 			inVain(extension, hasReplicas, "mirror has no effect on the volume %s", name)
 		}

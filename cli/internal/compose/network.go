@@ -24,10 +24,10 @@ func (t *translator) networks(s *service) {
 	switch s.NetworkMode {
 	case "", "bridge", "default":
 	case "host":
-		t.warn(at, "List other ports under ports. Call other services by name: localhost is the container, and broadcasts do not arrive.",
+		t.warn(at, "Isonomia does not give a container the host's network. List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
 			"%s keeps a network of its own; the ports that it or its image expose are published", s.Name)
 	default:
-		t.fail(at, "Remove it: each container has a network of its own, and reaches the others by name.", "network_mode cannot be %q", s.NetworkMode)
+		t.fail(at, "Remove network_mode: each container has its own network, and reaches other containers by their service names.", "network_mode cannot be %q", s.NetworkMode)
 	}
 	if !slices.Equal(networks, []string{"default"}) {
 		t.optional(s.at.in("networks"), "networks", networks)
@@ -70,9 +70,9 @@ func (t *translator) aliases(s *service) (aliases []string) {
 			t.hosts[lower], aliases = s.Name, append(aliases, name)
 		case at == nil:
 		case owner != "":
-			t.warn(at, "A name leads to one service, in all networks.", "the name %s leads to %s, not to %s", name, owner, s.Name)
+			t.warn(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the name %s leads to %s, not to %s", name, owner, s.Name)
 		default:
-			t.warn(at, "Call the service "+s.name+".", "%s is reserved or no host name, and does not lead to the service", name)
+			t.warn(at, "To reach the service, use the name "+s.name+".", "%s is reserved or no host name, and does not lead to the service", name)
 		}
 	}
 	add(s.at, s.Name)
@@ -112,7 +112,7 @@ func (t *translator) ports(s *service) {
 	ports := map[int]port{}
 	for _, p := range s.Ports {
 		if t.publish(s, p, ports); len(ports) > maxPorts {
-			t.fail(s.at.in("ports"), "Publish a smaller range.", "%s publishes more than %d ports", s.Name, maxPorts)
+			t.fail(s.at.in("ports"), "Publish a smaller range of ports.", "%s publishes more than %d ports", s.Name, maxPorts)
 			return
 		}
 	}
@@ -148,20 +148,20 @@ func (t *translator) publish(s *service, given types.ServicePortConfig, ports ma
 	first, _, _ := strings.Cut(cmp.Or(given.Published, "0"), "-") // of a range for one port, any number will do
 	var err error
 	if p.number, err = strconv.Atoi(first); err != nil {
-		t.fail(p.at, "Write a number or a range.", "%q cannot be published", given.Published)
+		t.fail(p.at, "Set published to a port number or a range of ports.", "%q cannot be published", given.Published)
 	}
 	protocol := strings.ToLower(given.Protocol)
 	if protocol != "tcp" && protocol != "udp" {
-		t.fail(p.at, "Use tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
+		t.fail(p.at, "Use the protocol tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
 	}
 	address := strings.Trim(given.HostIP, "[]")
 	host, _ := netip.ParseAddr(address) // the model's parser checks it
 	other, twice := ports[target]
 	if twice && other.number != p.number {
-		t.fail(p.at, "Give both the same number on the node.", "port %d of %s is published in two ways", target, s.Name)
+		t.fail(p.at, "Publish both entries for this container port on the same port number of the node.", "port %d of %s is published in two ways, with different port numbers on the node", target, s.Name)
 	}
 	if t.isInternal(s) {
-		t.warn(p.at, "Add a network that is not internal.", "other machines do not reach port %d: all networks of %s are internal", target, s.Name)
+		t.warn(p.at, "To publish the port, add the service to a network that is not internal.", "other machines do not reach port %d: all networks of %s are internal", target, s.Name)
 	} else {
 		p.public, p.endpoints = other.public || !host.IsLoopback(), append(other.endpoints, strings.TrimPrefix(address+"/"+protocol, "/"))
 		p.hasAddress = other.hasAddress || address != "" && !host.IsLoopback() && !host.IsUnspecified() || twice && other.public == host.IsLoopback()

@@ -19,7 +19,7 @@ func (t *translator) throughDriver(m mount) mount {
 	}
 	options, device := strings.Split(strings.ReplaceAll(given["o"], " ", ""), ","), t.plain(at, given["device"])
 	if binds := slices.Contains(options, "bind") || slices.Contains(options, "rbind"); !binds || device == "" {
-		t.fail(at, "Mount that file system on the nodes, use its path, and list that under shared_paths in x-isonomia.", "driver_opts can only bind a path, with o: bind and device")
+		t.fail(at, "Mount that file system on every node yourself, use its path as a bind mount, and list the path under shared_paths in x-isonomia.", "driver_opts can only bind a path of the node, with the options o: bind and device")
 		return m
 	}
 	if m.device = t.docs.text(t.docs.written(at.in("device"))); !path.IsAbs(device) && !filepath.IsAbs(device) {
@@ -35,18 +35,18 @@ func isTimeZone(file string) bool { return file == "/etc/localtime" || file == "
 func (t *translator) nodeMount(s *service, m mount) {
 	switch source := path.Clean(filepath.ToSlash(m.Source)); {
 	case slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, path.Base(source)):
-		t.fail(m.at, "Remove the service, or put it into a profile. For a reverse proxy, use ingress in x-isonomia; for an overview, isonomia ui.",
-			"%s needs %s, but no Docker runs these services", s.Name, path.Base(source))
+		t.fail(m.at, "Remove the service, or put it into a profile. To replace a reverse proxy, use ingress in x-isonomia. To replace a dashboard, use isonomia ui.",
+			"service %s needs %s, but no Docker runs these services, so that socket is not available", s.Name, path.Base(source))
 	case isTimeZone(source) && isTimeZone(m.Target):
 		s.localTime = t.takesEffect(m.at, "%s is not mounted", source)
 	case isTimeZone(source):
-		t.warn(m.at, "Mount it at the same path, or set TZ in environment.", "%s is not mounted", source)
+		t.warn(m.at, "Mount the time zone file at the same path in the container as on the node, or set TZ in environment.", "%s is not mounted", source)
 	default:
 		lack := "neither move nor get snapshots"
 		if !m.ReadOnly && t.isOn(firstWith(t.layers(s.extension, t.defaults), keyMirror), keyMirror) {
 			lack = "are not mirrored, and " + s.Name + " cannot fail over unless all nodes share them"
 		}
-		t.warn(m.at, fmt.Sprintf("Start its agent with --allow-owners %s (--allow-path gives the container other user ids there), or use a named volume.", source),
+		t.warn(m.at, fmt.Sprintf("Start the node's agent with --allow-owners %s, or use a named volume. (--allow-path also permits the mount, but gives the container other user ids in that path.)", source),
 			"%s is a path of the node: its files %s", source, lack)
 		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
 	}

@@ -48,7 +48,7 @@ func (t *translator) omissions(dir string) (Omissions, error) {
 // Warning tells of the private files of a directory.
 func (o Omissions) Warning(dir string) (text, hint string) {
 	return fmt.Sprintf("%s is sent without %s", dir, strings.Join(o.Private, ", ")),
-		fmt.Sprintf("To send one, write !NAME into %s/%s. NAME alone ends this warning.", dir, ignore.File)
+		fmt.Sprintf("To send one of these files anyway, write !NAME into %s/%s. To keep leaving a file out without this warning, write NAME there.", dir, ignore.File)
 }
 
 // omitPrivate keeps a package's private files on this machine.

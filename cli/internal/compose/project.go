@@ -158,7 +158,7 @@ func (p *Project) files(opts Options, env types.Mapping) (files []string) {
 	switch {
 	case len(opts.Files) > 0:
 		if len(opts.Files) == 1 && override != "" && filepath.Clean(opts.Files[0]) == FileIn(opts.Dir) {
-			p.add(config.SeverityWarning, config.Range{}, "To use it, name the directory, or both files with -f.", override+" is not read")
+			p.add(config.SeverityWarning, config.Range{}, "To use the override file, name the project's directory, or name both files with -f.", override+" is not read")
 		}
 		return opts.Files
 	case env[consts.ComposeFilePath] != "":
@@ -195,11 +195,11 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		return err
 	}
 	if written := p.docs.text(p.docs.written(place{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
-		p.warn(place{"name"}, "Write it with a to z, digits and hyphens.", "a name keeps only ASCII letters, so the project is called %q", p.spec.Name)
+		p.warn(place{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "a name keeps only ASCII letters, so the project is called %q", p.spec.Name)
 	}
 	for _, profile := range profiles {
 		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {
-			p.warn(place{"services"}, "Check its spelling.", "no service has the profile %q", profile)
+			p.warn(place{"services"}, "Check the spelling of the profile.", "no service has the profile %q", profile)
 		}
 	}
 	for _, name := range state.SortedKeys(p.spec.Services) {
@@ -213,7 +213,7 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		p.spec.Services[name] = s
 	}
 	if len(p.spec.Services) == 0 {
-		p.fail(place{"services"}, "Add one, or enable some with --profile. To stop all services, undeploy the system.", "the project has no service to run")
+		p.fail(place{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
 	p.reportKeys(found)
 	return nil

@@ -79,9 +79,9 @@ func (p *Project) loaderError(err error) {
 		at = strings.FieldsFunc(found[1], func(r rune) bool { return strings.ContainsRune(".[]", r) })
 	} else if found := saysService().FindStringSubmatch(text); found != nil {
 		if at = (place{"services", found[1]}); found[2] == "service" {
-			at, hint = at.in("depends_on", found[3]), "Check its name. If it has a profile, enable that with --profile."
+			at, hint = at.in("depends_on", found[3]), "Check the name of the service. If that service has a profile, enable the profile with --profile."
 		} else if found[2] != "" {
-			at, hint = at.in(found[2]+"s", found[3]), fmt.Sprintf("Declare it under %ss at the top of the file.", found[2])
+			at, hint = at.in(found[2]+"s", found[3]), fmt.Sprintf("Add the missing declaration under %ss at the top of the Compose file.", found[2])
 		}
 	}
 	switch found := saysUnknown().FindStringSubmatch(text); {
@@ -89,7 +89,7 @@ func (p *Project) loaderError(err error) {
 		if last := len(at) - 1; found[1] == "" && last >= 0 {
 			at, found[1] = at[:last], at[last]
 		}
-		if hint = "Check its spelling and indentation."; suggest.Name(found[1], keyNames()) != "" && !slices.Contains(keyNames(), found[1]) {
+		if hint = "Check the spelling and indentation of the key."; suggest.Name(found[1], keyNames()) != "" && !slices.Contains(keyNames(), found[1]) {
 			hint = suggest.WayOut(found[1], keyNames(), "")
 		}
 		p.fail(at.in(found[1]), hint, "Compose has no key %s", at.in(found[1]))
@@ -131,7 +131,7 @@ func (m *Model) origin(line int) config.Range {
 func (m *Model) Relocate(text string) string {
 	var out strings.Builder
 	var at config.Range
-	for line := range strings.Lines(secretAdvice().ReplaceAllString(text, "move the value to .env, and it becomes a secret")) {
+	for line := range strings.Lines(secretAdvice().ReplaceAllString(text, "move the value to .env, where it is treated as a secret")) {
 		if quoted := quotedLine().FindStringSubmatch(line); quoted != nil && at.File != "" {
 			if quoted[1] != "" {
 				_, snippet, _ := strings.Cut(config.Diagnostics{{Subject: at}}.Text(m.project.Source, 0, false), "\n")

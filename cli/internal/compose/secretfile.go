@@ -44,9 +44,9 @@ func ParseSecrets(raw []byte) (map[string]string, error) {
 		case strings.Contains(value, unset):
 			return nil, fmt.Errorf("line %d uses a variable that the file does not set: %s", lineThatSets(text, name), remedy)
 		case !state.ValidSecret(name):
-			return nil, fmt.Errorf("line %d: the name of a secret has up to %d letters, digits, hyphens and underscores, and begins with a letter", lineThatSets(text, name), state.MaxNameLength)
+			return nil, fmt.Errorf("line %d: the name of a secret must begin with a letter, and have at most %d letters, digits, hyphens and underscores", lineThatSets(text, name), state.MaxNameLength)
 		case len(value) > state.MaxSecret:
-			return nil, fmt.Errorf("line %d: a secret has at most %d KB", lineThatSets(text, name), state.MaxSecret>>10)
+			return nil, fmt.Errorf("line %d: the value of a secret can have at most %d KB", lineThatSets(text, name), state.MaxSecret>>10)
 		}
 	}
 	return env, nil

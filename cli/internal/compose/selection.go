@@ -147,7 +147,7 @@ func (t *translator) deployedBlocks() modelBlocks {
 	}
 	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
 	if diags.HasErrors() {
-		t.fail(nil, "Apply the whole file with the command deploy.", "the deployed model cannot be read: %v", diags)
+		t.fail(nil, "Deploy the whole Compose file with the command deploy.", "the deployed model cannot be read: %v", diags)
 		return modelBlocks{}
 	}
 	old := splitModel(d.Model, nil, m)
@@ -179,7 +179,7 @@ func (s *selector) chooseNamed() {
 		switch {
 		case !b.isContainer || len(s.Services) > 0 && !s.isNamed(b.name):
 		case s.isWithheld(b.name):
-			s.add(config.SeverityWarning, config.Range{}, "To apply them, name the service.", "the stored files have changes of "+b.name+" that were not deployed, so it stays as it is")
+			s.add(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
 		default:
 			take(b)
 		}
@@ -187,7 +187,7 @@ func (s *selector) chooseNamed() {
 	for _, name := range s.Services {
 		if s.chosen[modelName(name)] == nil && !slices.Contains(s.project.withoutReplicas, modelName(name)) {
 			known := s.project.spec.ServiceNames()
-			s.fail(place{"services"}, cmp.Or(config.Suggestion(name, known), "It has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
+			s.fail(place{"services"}, cmp.Or(config.Suggestion(name, known), "The project has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (s *selector) chooseUnchanged() {
 		}
 	}
 	if len(orphans) > 0 {
-		s.add(config.SeverityWarning, config.Range{}, "To stop them, add --remove-orphans.", "these services are no longer in the Compose file, and keep running: "+strings.Join(orphans, ", "))
+		s.add(config.SeverityWarning, config.Range{}, "To stop these services, add --remove-orphans.", "these services are no longer in the Compose file, and keep running: "+strings.Join(orphans, ", "))
 	}
 }
 

@@ -90,7 +90,7 @@ func (t *translator) service(s *service) {
 func (t *translator) notForJobs(s *service) {
 	for _, key := range []place{{"ports"}, {"healthcheck"}, {"restart"}, {"deploy", "restart_policy"}, {"deploy", "update_config"}, {extensionKey, "ingress"}} {
 		if n := t.docs.written(s.at.in(key...)); n != nil && n.Value != types.RestartPolicyNo {
-			t.warn(s.at.in(key...), "A job runs once, to its end.", "%s has no effect, because %s is a job", key, s.Name)
+			t.warn(s.at.in(key...), "A job runs once until it exits, so settings for long-running services do not apply to it.", "%s has no effect, because %s is a job", key, s.Name)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func (t *translator) instances(s *service) {
 	if s.placement.has("instances") {
 		at = s.placement.at.in("instances")
 		if nodes, _ = typed(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
-			t.fail(at, "Write a number of nodes by which the replicas can be divided.", "instances does not fit %d replicas", total)
+			t.fail(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "instances does not fit %d replicas: every node must run the same number of them", total)
 			return
 		}
 	}
@@ -169,7 +169,7 @@ func (t *translator) command(at place, words []string) {
 	for _, word := range words {
 		list = append(list, t.withSecrets(at, word))
 		if token := t.variables.token.FindString(word); token != "" {
-			t.warn(at, "If the program allows it, pass it in environment.", "the users of a node can see %s in the list of processes, as under Docker", token)
+			t.warn(at, "If the program can read the password from an environment variable, pass it in environment instead of on the command line.", "the users of a node can see %s in the list of processes, as under Docker", token)
 		}
 	}
 	t.optional(at, "command", list)
@@ -218,7 +218,7 @@ func (t *translator) confinement(s *service) {
 	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
 	for _, name := range s.CapAdd {
 		if slices.Contains([]string{"SYS_MODULE", "SYS_TIME", "SYS_RAWIO", "SYS_BOOT"}, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
-			t.warn(s.at.in("cap_add", name), "Load modules and set the clock on the nodes.", "%s has no effect here: a container has no rights on its machine", name)
+			t.warn(s.at.in("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no rights on its machine", name)
 		}
 	}
 	noNewPrivileges := false
@@ -226,7 +226,7 @@ func (t *translator) confinement(s *service) {
 		if value, ok := strings.CutPrefix(option, "no-new-privileges"); ok {
 			noNewPrivileges = strings.TrimLeft(value, ":=") != "false"
 		} else {
-			t.warn(s.at.in("security_opt", option), "All containers have the same seccomp profile, and no labels.", "%s has no effect here", option)
+			t.warn(s.at.in("security_opt", option), "All containers run with the same seccomp profile, and without security labels.", "%s has no effect here", option)
 		}
 	}
 	t.optional(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)
@@ -270,7 +270,7 @@ func (t *translator) reservations(s *service) {
 	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.limit(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
 	memoryAt := t.either(s, "mem_reservation", at.in("memory")[len(s.at):]...)
 	unlimited := func(at place) { // resources would become the limit
-		t.warn(at, "Add a limit, and the reservation counts in placement.", "a reservation without a limit has no effect here")
+		t.warn(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a reservation without a limit has no effect here")
 	}
 	if reserved.MemoryBytes = cmp.Or(reserved.MemoryBytes, s.MemReservation); reserved.MemoryBytes > 0 && limit.MemoryBytes <= 0 {
 		unlimited(memoryAt)

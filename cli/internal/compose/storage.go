@@ -61,7 +61,7 @@ func (t *translator) mountsOf(s *service) []mount {
 		name, mode, _ := strings.Cut(from, ":")
 		other, at := t.byName[name], s.at.in("volumes_from", from)
 		if other == nil || len(t.imageVolumes(other)) > 0 || slices.ContainsFunc(other.Volumes, isAnonymous) {
-			t.fail(at, "Mount a named volume in both services.", "only the named volumes and paths of another service can be shared, not all of %s", from)
+			t.fail(at, "Mount a named volume in both services.", "only the named volumes and paths of another service can be shared, so volumes_from cannot share all of %s", from)
 			continue
 		}
 		for _, m := range t.mountsOf(other) {
@@ -126,7 +126,7 @@ func (t *translator) mounts(s *service) {
 		case m.Type == types.VolumeTypeTmpfs:
 			s.tmpfs = append(s.tmpfs, tmpfs(m))
 		case m.Type != types.VolumeTypeBind:
-			t.fail(m.at, "Use volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
+			t.fail(m.at, "Use the mount type volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
 		case t.inProject(m):
 			t.projectMount(s, m)
 		default:
@@ -147,7 +147,7 @@ func (t *translator) mounts(s *service) {
 	}
 	switch {
 	case len(own) > 0 && s.replicas:
-		t.warn(s.at, "Mount a named volume there.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
+		t.warn(s.at, "To have this data moved and included in snapshots, mount a named volume at that path.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
 	case len(own) > 0 && !s.isJob:
 		t.block(s.at, "state", "", func() { t.policy(s.isServer(), s.extension) })
 	}
@@ -171,7 +171,7 @@ func (t *translator) namedVolume(name string) *store {
 	at := place{"volumes", name}
 	given := t.project.spec.Volumes[name]
 	if bool(given.External) && t.project.FirstTranslation {
-		t.fail(at.in("external"), "Once all nodes are upgraded, plan and deploy with --retranslate.", "as under the earlier release, external is not supported")
+		t.fail(at.in("external"), "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "this project is still translated as under the earlier release, in which external is not supported")
 	}
 	own := t.extension(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
 	return t.addStore("the volume "+name, &store{at: at, name: modelName(namedVolume + name), isVolume: true, policy: []settings{own},
@@ -231,9 +231,9 @@ func (t *translator) projectMount(s *service, m mount) {
 	}
 	switch missing := t.kindOf(m.Source) == missingPath; {
 	case missing && m.Bind != nil && !bool(m.Bind.CreateHostPath):
-		t.fail(m.at, "Create it, or correct the path.", "%s does not exist", shown)
+		t.fail(m.at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 	case missing && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
-		t.warn(m.at, "If you mean a file, create it first.", "%s does not exist, and becomes an empty directory", shown)
+		t.warn(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and becomes an empty directory", shown)
 	}
 	for _, dir := range t.writable { // the outermost comes first
 		if subpath, inside := below(dir, m.Source); inside {
@@ -241,7 +241,7 @@ func (t *translator) projectMount(s *service, m mount) {
 			return
 		}
 		if _, inside := below(m.Source, dir); inside {
-			t.warn(m.at, "Mount that directory here, too.", "%s does not show what services write to %s", shown, t.relative(dir))
+			t.warn(m.at, "To see what services write, also mount the directory that they write to in this service.", "%s does not show what services write to %s", shown, t.relative(dir))
 		}
 	}
 	t.files(m.at, m.Source, m.Target)
@@ -251,7 +251,7 @@ func (t *translator) projectMount(s *service, m mount) {
 func (t *translator) files(at place, source, target string) {
 	shown := t.relative(source)
 	if t.kindOf(source) == missingPath {
-		t.fail(at, "Create it, or correct the path.", "%s does not exist", shown)
+		t.fail(at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 		return
 	}
 	if raw, private := t.readPrivate(at, source); private {
@@ -304,11 +304,11 @@ func (t *translator) secretText(name string) string {
 	case s.File != "":
 		raw, err := t.readSmallFile(at.in("file"), s.File, readSecretFile)
 		if err != nil {
-			t.fail(at.in("file"), "Correct that, or write external: true and set the secret in the cluster.", "%v", err)
+			t.fail(at.in("file"), "Correct the secret's file or its path, or write external: true and set the secret in the cluster.", "%v", err)
 		}
 		return t.remember(s.File, t.variables.tokenFor("", name, raw))
 	case s.Content == "":
-		t.fail(at.in("environment"), "Set it in .env.", "the variable %s is not set", s.Environment)
+		t.fail(at.in("environment"), "Set the variable in .env.", "the variable %s is not set", s.Environment)
 	}
 	return t.variables.tokenFor("", name, s.Content)
 }
@@ -318,10 +318,10 @@ func (t *translator) configMount(at place, ref types.FileReferenceConfig) {
 	switch {
 	case c.File != "":
 		if t.files(at, c.File, target); ref.Mode != nil {
-			t.warn(at.in("mode"), "All users can read it, and run it if you can.", "mode has no effect on a config from a file")
+			t.warn(at.in("mode"), "All users in the container can read a config that comes from a file. They can also execute it if you can execute the original file.", "mode has no effect on a config from a file")
 		}
 	case c.Environment != "" && c.Content == "":
-		t.fail(place{"configs", ref.Source, "environment"}, "Set it in .env.", "the variable %s is not set", c.Environment)
+		t.fail(place{"configs", ref.Source, "environment"}, "Set the variable in .env.", "the variable %s is not set", c.Environment)
 	case c.Environment != "":
 		t.content(at, target, t.withSecrets(at, t.variables.conceal("", c.Environment, c.Content)), ref.Mode)
 	default:
@@ -351,7 +351,7 @@ func (t *translator) storeLocalFiles(s *store) {
 	case imported:
 		t.noteData(s, len(entries) > 0 || os.IsPermission(err))
 	case os.IsPermission(err):
-		t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
+		t.fail(s.at, "Deploy as a user who has permission to read this path.", "%v", err)
 	case isFile(s.path):
 		t.writePackage(s)
 	case len(entries) > 0 || !s.isVolume:
@@ -371,7 +371,7 @@ func (t *translator) storeDeployedFiles(s *store) {
 			t.noteKept(s.at, t.relative(s.path), "content")
 		}
 	case !s.isVolume || t.isFile(s.path):
-		t.fail(s.at, "Create it, or correct the path.", "%s does not exist", t.relative(s.path))
+		t.fail(s.at, "Create the missing file or directory, or correct the path.", "%s does not exist", t.relative(s.path))
 	}
 }
 

@@ -46,7 +46,7 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 func (p *Project) writeStored(root string) (dir string, err error) {
 	files := maps.Clone(p.deployed.Project.Files)
 	if len(p.deployed.Project.Main) == 0 || slices.ContainsFunc(p.deployed.Project.Main, func(name string) bool { return files[name] == "" }) {
-		return "", errors.New("a main file is missing")
+		return "", errors.New("one of the project's main Compose files is missing")
 	}
 	for _, file := range p.deployed.EnvFiles {
 		if file.Use == forInclude {

@@ -50,7 +50,7 @@ func traefikHint(s types.ServiceConfig) string {
 	if slices.Sort(entries); len(entries) == 0 || labels["traefik.enable"] == "false" {
 		return ""
 	}
-	hint := "In place of Traefik's, write x-isonomia: {ingress: [" + strings.Join(slices.Compact(entries), ", ") + "]}"
+	hint := "To replace Traefik's labels, write x-isonomia: {ingress: [" + strings.Join(slices.Compact(entries), ", ") + "]}"
 	if len(left) > 0 {
 		hint += " That leaves out " + strings.Join(left, " and ") + "."
 	}

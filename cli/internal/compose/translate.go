@@ -132,7 +132,7 @@ func (t *translator) write(images map[string]image.Config) {
 // takesEffect reports whether the model gets something that the first translation left out. If not, it warns.
 func (t *translator) takesEffect(at place, format string, args ...any) bool {
 	if t.project.FirstTranslation {
-		t.warn(at, "Once all nodes are upgraded, plan and deploy with --retranslate.", "as under the earlier release, "+format, args...)
+		t.warn(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release, "+format, args...)
 	}
 	return !t.project.FirstTranslation
 }
@@ -157,7 +157,7 @@ func (t *translator) parse() {
 
 // Text returns the model, after a comment with what a deploy of the Compose file would do besides.
 func (m *Model) Text() string {
-	steps := []string{"add state {} where the plan warns of an image's volumes"}
+	steps := []string{"add state {} to each service for which the plan warns about the volumes of its image"}
 	for _, name := range state.SortedKeys(m.Secrets) {
 		steps = append(steps, fmt.Sprintf("isonomia secret set --system %s %s", m.Config.System, name))
 	}
@@ -168,7 +168,7 @@ func (m *Model) Text() string {
 		steps = append(steps, fmt.Sprintf("copy %q to %q", m.Outside[location], location))
 	}
 	steps = append(steps, m.omitted...)
-	return "# To deploy this model instead of the Compose file, save it beside that, and:\n# - " + strings.Join(steps, "\n# - ") + "\n\n" + string(m.Source.Files[ModelFile])
+	return "# To deploy this model instead of the Compose file, save it beside the Compose file, and:\n# - " + strings.Join(steps, "\n# - ") + "\n\n" + string(m.Source.Files[ModelFile])
 }
 
 var notInName = pattern(`[^a-z0-9]`)
@@ -198,7 +198,7 @@ func withHash(name, of string) string {
 // reserve takes the name of a service of the model.
 func (t *translator) reserve(at place, name, owner string) {
 	if other := t.hosts[name]; other != "" && other != owner {
-		t.fail(at, "Rename one of them.", "%s and %s would both be called %q", other, owner, name)
+		t.fail(at, "Rename one of the two, so that their names differ.", "%s and %s would both be called %q", other, owner, name)
 		return
 	}
 	t.hosts[name] = owner
@@ -286,8 +286,8 @@ func (t *translator) value(at place, value any) string {
 func (t *translator) plain(at place, text string) string {
 	if token := t.variables.token.FindString(text); token != "" {
 		name := t.variables.lookUp(token).name
-		t.fail(at, fmt.Sprintf("If it is none, write %s: {plain: [%s]} at the top of the file.", extensionKey, name),
-			"%s looks like a password, and cannot be kept secret here", name)
+		t.fail(at, fmt.Sprintf("If the value is not a password, write %s: {plain: [%s]} at the top of the Compose file.", extensionKey, name),
+			"%s looks like a password, and cannot be kept secret in this setting", name)
 	}
 	return text
 }
@@ -314,7 +314,7 @@ func (t *translator) secret(at place, token string) string {
 		return "secret." + secretName(pw.name)
 	}
 	if len(pw.value) > state.MaxSecret {
-		t.fail(at, "Mount it as a file.", "%s is larger than the %d KiB of a secret", pw.name, state.MaxSecret>>10)
+		t.fail(at, "Mount the value as a file instead.", "%s is larger than the %d KiB that a secret may have", pw.name, state.MaxSecret>>10)
 	}
 	first := secretName(strings.TrimPrefix(pw.scope+"-"+pw.name, "-"))
 	name := first

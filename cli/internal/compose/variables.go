@@ -124,7 +124,7 @@ func (p *Project) substitute(text string, lookup template.Mapping) (string, erro
 		p.variables.unset[name] = unset[name]
 		if unset[name] && len(p.diagnostics) < maxDiagnostics {
 			p.add(config.SeverityWarning, p.docs.search(func(value string) bool { return value == text }),
-				"Set it in .env, or write $$ for a dollar sign.", fmt.Sprintf("the variable %s is not set, so it is empty", name))
+				"Set the variable in .env, or write $$ for a literal dollar sign.", fmt.Sprintf("the variable %s is not set, so it is empty", name))
 		}
 	}
 	p.docs.interpolated[text] = out
@@ -229,7 +229,7 @@ func (p *Project) parseEnv(file envFile, outer, earlier types.Mapping) types.Map
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, "#") && slices.ContainsFunc(withoutDefault(line), func(name string) bool { return unset[name] }) {
-			p.add(config.SeverityWarning, config.Range{File: file.path, Line: i + 1, Column: 1}, "If the dollar sign is part of the value, put that in single quotes.",
+			p.add(config.SeverityWarning, config.Range{File: file.path, Line: i + 1, Column: 1}, "If the dollar sign is part of the value, put the value in single quotes.",
 				"this line uses a variable that is not set")
 		}
 	}
@@ -280,7 +280,7 @@ func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.MappingWithEq
 		case !bool(f.Required) && (p.fromCluster || !isFile(f.Path)):
 			continue
 		case p.fromCluster:
-			p.fail(at.in("env_file"), "Deploy from a checkout that has it.", "the last deployment did not read %s", p.stored(f.Path))
+			p.fail(at.in("env_file"), "Deploy from a checkout of the project that has this env file.", "the last deployment did not read %s, so the cluster has no copy of that env file", p.stored(f.Path))
 		default:
 			env = p.concealedEnv(p.serviceEnvFile(s, f), p.spec.Environment.Clone().Merge(given), env)
 		}
@@ -294,7 +294,7 @@ func (p *Project) serviceEnvFile(s *types.ServiceConfig, f types.EnvFile) envFil
 	at := place{"services", s.Name, "env_file"}
 	file := p.readEnvFile(at, f.Path)
 	if file.raw = f.Format == "raw"; !file.raw && f.Format != "" {
-		p.fail(at.in("format"), "Write raw, or remove it.", "an env file cannot have the format %q", f.Format)
+		p.fail(at.in("format"), "Write format: raw, or remove format.", "an env file cannot have the format %q", f.Format)
 	}
 	if f.Path != filepath.Join(p.Dir, ".env") {
 		file.scope = s.Name

@@ -51,7 +51,7 @@ func (c *converter) known(subject, typ string, settings map[string]string) map[s
 		if slices.Contains(t.SettingNames(), name) != t.Any && variable.MatchString(name) {
 			out[name] = value
 		} else {
-			c.note(LeftOut, subject, "the container's setting %s, which type %s cannot take", name, typ)
+			c.note(LeftOut, subject, "the container's setting %s, which type %s does not support", name, typ)
 		}
 	}
 	return out
@@ -76,13 +76,13 @@ func (c *converter) nodeContainers(t *target) (text string) {
 
 func (c *converter) providedContainers(s *service) (text string) {
 	for _, module := range c.list(s.pkg + "/libexec/dysnomia") {
-		c.note(LeftOut, s.name, "its module %s: the services in its containers use Isonomia's type, or the node's module", module)
+		c.note(LeftOut, s.name, "the service's own Dysnomia module %s: the services in its containers use Isonomia's type, or the module on the node", module)
 	}
 	for name, settings := range sorted(s.provides) {
 		if c.homes[name] == inProvider {
 			text += block("provides_container", name, table("settings", c.expressions(s.name, c.known(s.name, name, settings))))
 		} else {
-			c.note(Changed, s.name, "has no block for its container %s: the services in it, if any, have its settings", name)
+			c.note(Changed, s.name, "the service has no block for its container %s: any services in that container get the container's settings directly", name)
 		}
 	}
 	return text
@@ -103,7 +103,7 @@ func (c *converter) settings(s *service, typ string) map[string]string {
 	first := s.mappings[0]
 	for _, m := range s.mappings[1:] {
 		if !maps.Equal(of(m), of(first)) {
-			c.note(ToDo, s.name, "has the settings of %s on %s, but those of %s on %s differ. Make it two services", first.container, first.target.name, m.container, m.target.name)
+			c.note(ToDo, s.name, "the service got the settings of %s on %s, but the settings of %s on %s differ. Split it into two services", first.container, first.target.name, m.container, m.target.name)
 		}
 	}
 	owner := first.target.name

@@ -110,9 +110,9 @@ func (c *converter) note(kind Kind, subject, format string, args ...any) {
 
 func (c *converter) renamed(what, was, name string) string {
 	if name != ModelName(was) {
-		c.note(Changed, name, "was the %s %s; the name %s was taken", what, was, ModelName(was))
+		c.note(Changed, name, "this was the %s %s in Disnix; the name %s was already in use", what, was, ModelName(was))
 	} else if name != was {
-		c.note(Changed, name, "was the %s %s", what, was)
+		c.note(Changed, name, "this was the %s %s in Disnix", what, was)
 	}
 	return name
 }
@@ -122,7 +122,7 @@ func (c *converter) node(t *target) string {
 	for name, value := range sorted(t.properties) {
 		switch {
 		case isSecret(name, value):
-			c.note(LeftOut, t.name, "property %s, which seems to have a password", name)
+			c.note(LeftOut, t.name, "property %s, which seems to contain a password", name)
 		case name == "name" || !identifier.MatchString(name) || slices.Contains(state.FactNames(), name):
 			c.note(LeftOut, t.name, "property %s: the name is reserved or not valid", name)
 		default:
@@ -136,13 +136,13 @@ func (c *converter) node(t *target) string {
 func (c *converter) noteTheRest(root *element) {
 	c.noteUnusedContainers()
 	if len(root.child("profiles").all()) > 0 {
-		c.note(LeftOut, "profiles", "what a packages model installs. Add a service of type %q for each such package", types.Package)
+		c.note(LeftOut, "profiles", "the packages that a Disnix packages model installs. Add a service of type %q for each such package", types.Package)
 	}
 	c.note(LeftOut, "targets", "%s, which only Disnix needs", strings.Join(coordinatorOnly, ", "))
 	c.note(ToDo, "targets", "name each node as in infrastructure.hcl (isonomia agent --name), or change the names in the model")
 	for resource, r := range sorted(c.numbers) {
 		if !isPorts(resource) || len(r.Assigned) == 0 {
-			c.note(LeftOut, "ids", "%s: isonomia ids import converts them", resource)
+			c.note(LeftOut, "ids", "the numbers of %s: isonomia ids import converts them", resource)
 			continue
 		}
 		for was := range sorted(r.Assigned) {
@@ -152,7 +152,7 @@ func (c *converter) noteTheRest(root *element) {
 		}
 	}
 	for _, e := range root.unread() {
-		c.note(LeftOut, e.path(), "it is a nested set, repeated or unknown")
+		c.note(LeftOut, e.path(), "this element is a nested set, is repeated, or is unknown")
 	}
 }
 

@@ -49,7 +49,7 @@ func parse(text []byte) (*element, error) {
 			e := &element{tag: t.Name.Local, attrs: t.Attr, parent: last}
 			e.line, _ = d.InputPos()
 			if count++; count > maxElements || len(open) > maxDepth {
-				return nil, e.errorf("more than %d elements, or more than %d inside each other", maxElements, maxDepth)
+				return nil, e.errorf("the XML has more than %d elements, or elements nested more than %d deep", maxElements, maxDepth)
 			}
 			last.children, open = append(last.children, e), append(open, e)
 		case xml.EndElement:
@@ -62,7 +62,7 @@ func parse(text []byte) (*element, error) {
 
 func rootOf(document *element) (*element, error) {
 	if len(document.children) != 1 || document.children[0].tag != "manifest" {
-		return nil, errors.New("it is not a manifest of Disnix: there must be one <manifest> element")
+		return nil, errors.New("the file is not a manifest of Disnix: it must have exactly one <manifest> element")
 	}
 	root := document.children[0]
 	if version := cmp.Or(root.attr("version"), "1"); version != "2" {

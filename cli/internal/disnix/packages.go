@@ -20,7 +20,7 @@ import (
 const managedProcess = "managed-process"
 
 var (
-	errDaemon = errors.New("its program becomes a daemon, and a process must stay in the foreground")
+	errDaemon = errors.New("the service's program becomes a daemon, but a service of type process must stay in the foreground")
 	variable  = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 )
 
@@ -69,7 +69,7 @@ func (c *converter) program(s *service) (program, error) {
 	if len(c.list(s.pkg+"/etc/dysnomia/process")) > 0 {
 		return program{}, errDaemon
 	} else if len(programs) != 1 {
-		return program{}, fmt.Errorf("its package has %d programs in bin", len(programs))
+		return program{}, fmt.Errorf("the service's package has %d programs in bin, not exactly one", len(programs))
 	}
 	p := program{command: []string{"bin/" + path.Base(programs[0])}}
 	for _, name := range []string{"dysnomia-support", "etc/process_config", "etc/socket", "etc/systemd-config"} {
@@ -83,7 +83,7 @@ func (c *converter) program(s *service) (program, error) {
 
 func (c *converter) fromFile(files []string, suffix string, parse func(string) (program, error)) (program, error) {
 	if len(files) != 1 || path.Ext(files[0]) != suffix {
-		return program{}, fmt.Errorf("its package is not a single *%s file", suffix)
+		return program{}, fmt.Errorf("the service's package is not a single *%s file", suffix)
 	}
 	text, err := c.read(files[0])
 	if err != nil {
@@ -168,7 +168,7 @@ func parseUnit(text string) (program, error) {
 		case key != "ExecStart" && key != "Environment" && plain[key] == nil:
 			p.others = append(p.others, key)
 		case strings.ContainsAny(value, `%\`) || key == "ExecStart" && strings.Contains(value, "$"):
-			return p, fmt.Errorf("%s of its unit has specifiers, variables or escapes", key)
+			return p, fmt.Errorf("%s in the service's systemd unit has specifiers, variables or escapes", key)
 		case key == "ExecStart":
 			p.command = words
 		case key == "Environment":
@@ -182,16 +182,16 @@ func parseUnit(text string) (program, error) {
 		}
 	}
 	if len(p.command) == 0 || !path.IsAbs(p.command[0]) {
-		return p, errors.New("its unit has no plain ExecStart")
+		return p, errors.New("the service's systemd unit has no plain ExecStart with an absolute path")
 	}
 	return p, nil
 }
 
 func (c *converter) run(s *service, p program) string {
 	if s.module != types.Process {
-		c.note(Changed, s.name, "was a %s, and is a process with the command and environment of its package", s.module)
+		c.note(Changed, s.name, "the service was a %s, and is now a process with the command and environment from its package", s.module)
 	}
-	c.note(Changed, s.name, "runs as a user of its own instead of %s, and can write to $STATE_DIRECTORY", cmp.Or(p.user, "root"))
+	c.note(Changed, s.name, "the service runs as a user of its own instead of %s, and can write to $STATE_DIRECTORY", cmp.Or(p.user, "root"))
 	if len(p.others) > 0 {
 		c.note(LeftOut, s.name, "of its package: %s", strings.Join(p.others, ", "))
 	}
@@ -219,13 +219,13 @@ func (c *converter) fileset(s *service) (form, error) {
 			link = path.Clean(arg)
 		case "mkdir":
 			if dirs = append(dirs, arg); path.IsAbs(arg) || strings.Contains(arg, " ") {
-				return f, fmt.Errorf("its directory %q is absolute or has a space", arg)
+				return f, fmt.Errorf("the fileset's directory %q is absolute or has a space", arg)
 			}
 		case "target":
 			top, alike := strings.CutSuffix(link, path.Join("/", arg, path.Base(link)))
 			below, inside := strings.CutPrefix(top+"/", s.pkg+"/")
 			if !alike || !inside || !f.noFiles && below != f.below {
-				return f, errors.New("its links do not mirror one directory of its package")
+				return f, errors.New("the fileset's links do not mirror one directory of its package")
 			}
 			f.below, f.noFiles = below, false
 		}
@@ -236,6 +236,6 @@ func (c *converter) fileset(s *service) (form, error) {
 	if dir, err := c.read(s.pkg + "/.dysnomia-targetdir"); err == nil {
 		f.settings[types.FilesetTargetDir.String()] = strings.TrimSpace(dir)
 	}
-	c.note(ToDo, s.name, "its targetDir must not exist: it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)
+	c.note(ToDo, s.name, "the service's targetDir must not exist, because it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)
 	return f, nil
 }

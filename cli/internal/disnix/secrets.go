@@ -44,7 +44,7 @@ func (c *converter) withoutPasswords(s *service, command []string) []string {
 	out := []string{command[0]}
 	for i, arg := range command[1:] {
 		if option := command[i]; inText.MatchString(arg) || !inText.MatchString(option) && inText.MatchString(option+" "+arg) {
-			c.note(ToDo, s.name, "argument %d seems to have a password, and is written as REMOVED. Pass it as a secret in env or files", i+1)
+			c.note(ToDo, s.name, "argument %d seems to contain a password, and is written as REMOVED. Pass the password as a secret in env or files", i+1)
 			arg = "REMOVED"
 		}
 		out = append(out, arg)

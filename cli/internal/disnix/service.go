@@ -33,12 +33,12 @@ func (c *converter) service(s *service) string {
 	text := "type = " + hcltext.Quote(f.typ) + "\n" + c.packageOf(s, f)
 	switch n := len(nodes(s.mappings)); {
 	case n == 0:
-		c.note(ToDo, s.name, "the manifest does not say where it is deployed. Pin it, or remove it")
+		c.note(ToDo, s.name, "the manifest does not say where the service is deployed. Pin the service to a node, or remove it")
 	case n > 1:
 		text += fmt.Sprintf("instances = %d\n", n)
 	}
 	if len(nodes(s.mappings)) < len(s.mappings) {
-		c.note(ToDo, s.name, "was in several containers of one target, and is in one now. Add a service for each other")
+		c.note(ToDo, s.name, "the service was in several containers of one target, and is now in only one. Add a service for each of the other containers")
 	}
 	if c.homes[s.module] == inProvider && len(s.mappings) > 0 {
 		text += "container = " + hcltext.Quote(s.mappings[0].provider.name) + "\n"
@@ -60,7 +60,7 @@ func (c *converter) formOf(s *service) form {
 	var why error
 	switch s.module {
 	case types.Package:
-		c.note(Changed, s.name, "its programs find their closure only in services that have uses = [%q]", s.name)
+		c.note(Changed, s.name, "the package's programs find their Nix closure only in services that have uses = [%q]", s.name)
 		return form{typ: s.module}
 	case types.Echo:
 		return form{typ: s.module}
@@ -80,7 +80,7 @@ func (c *converter) formOf(s *service) form {
 		return c.withModule(s)
 	}
 	if why != nil {
-		c.note(Changed, s.name, "is left to Dysnomia's module: %v", why)
+		c.note(Changed, s.name, "the service is still run by Dysnomia's module: %v", why)
 		return c.withModule(s)
 	}
 	return f
@@ -94,7 +94,7 @@ func (c *converter) withModule(s *service) form {
 	}
 	c.note(ToDo, s.name, "its nodes need %s", needs)
 	if component := storepath.Name(s.pkg); component != s.name && s.module != types.Wrapper {
-		c.note(Changed, s.name, "its module names its database, if any, after the service, so clients and snapshots that say %s must change", component)
+		c.note(Changed, s.name, "the service's module names its database, if any, after the service, so clients and snapshots that use the name %s must change", component)
 	}
 	return form{typ: types.Dysnomia, settings: map[string]string{types.DysnomiaModule.String(): s.module}}
 }
@@ -112,7 +112,7 @@ func (c *converter) database(s *service, dir, suffix string, settings map[string
 	if absent != nil {
 		c.note(ToDo, s.name, "%v", absent)
 	} else if len(files) == 0 {
-		c.note(LeftOut, s.name, "its package, which has nothing in %s", dir)
+		c.note(LeftOut, s.name, "the service's package, which has nothing in %s", dir)
 	}
 	return form{typ: s.module, below: dir, settings: settings, noFiles: absent == nil && len(files) == 0}
 }
@@ -122,7 +122,7 @@ func (c *converter) packageOf(s *service, f form) string {
 	for _, m := range s.mappings {
 		pkg, platform := hcltext.Quote(path.Join(m.pkg, f.below)), platforms[m.target.system]
 		if platform == "" && m.target.system != "" {
-			c.note(ToDo, s.name, "its target %s has the system %s, which no node can have. Build it for Linux", m.target.name, m.target.system)
+			c.note(ToDo, s.name, "the service's target %s has the platform %s, which no node can have. Build the service for Linux", m.target.name, m.target.system)
 		} else if platform != "" {
 			byPlatform[platform], differs = pkg, differs || m.pkg != s.pkg
 		}
@@ -133,7 +133,7 @@ func (c *converter) packageOf(s *service, f form) string {
 	case !differs:
 		return "package = " + hcltext.Quote(path.Join(s.pkg, f.below)) + "\n"
 	case f.typ == types.Process && s.module != types.Process:
-		c.note(ToDo, s.name, "its run block has the store paths of %s. Choose those of the other platforms by node.arch", s.pkg)
+		c.note(ToDo, s.name, "the service's run block has the store paths of %s. Choose the paths for the other platforms by node.arch", s.pkg)
 	}
 	return table("package", byPlatform)
 }
@@ -153,7 +153,7 @@ func (c *converter) dependencies(s *service, f form) (text string) {
 				continue
 			}
 			if !slices.Equal(nodes(bound), nodes(other.mappings)) {
-				c.note(Changed, s.name, "depends on all instances of %s, not only on those on %s", name, strings.Join(nodes(bound), ", "))
+				c.note(Changed, s.name, "the service now depends on all instances of %s, not only on those on %s", name, strings.Join(nodes(bound), ", "))
 			}
 			if !seen[other] {
 				seen[other], names = true, append(names, name)
@@ -164,7 +164,7 @@ func (c *converter) dependencies(s *service, f form) (text string) {
 		}
 	}
 	if len(s.dependsOn) > 0 {
-		c.note(Changed, "dependencies", "a manifest does not tell activatesAfter from dependsOn, so both are depends_on")
+		c.note(Changed, "dependencies", "a Disnix manifest does not distinguish activatesAfter from dependsOn, so both become depends_on")
 	}
 	return text
 }
@@ -180,10 +180,10 @@ func (c *converter) ports(s *service, f form) (text string) {
 			return
 		}
 		if seen[n] = true; f.typ != types.Process {
-			c.note(LeftOut, s.name, "port %d: type %s reserves no ports", n, f.typ)
+			c.note(LeftOut, s.name, "port %d: a service of type %s reserves no ports", n, f.typ)
 			return
 		}
-		c.note(Changed, s.name, "counts as ready when it listens on port %d, which is from %s", n, source)
+		c.note(Changed, s.name, "the service is treated as ready when it listens on port %d; this number is from %s", n, source)
 		text += block("port", taken.add(cmp.Or(name, "main")), fmt.Sprintf("assign = %d\nlisten = \"service\"\n", n))
 	}
 	for resource, r := range sorted(c.numbers) {
@@ -200,7 +200,7 @@ func (c *converter) ports(s *service, f form) (text string) {
 		}
 	}
 	if f.typ == types.Process && text == "" {
-		c.note(ToDo, s.name, "no port is known. If it listens, add a port block, or import with --ids")
+		c.note(ToDo, s.name, "no port is known for the service. If it listens on a port, add a port block, or import with --ids")
 	}
 	return text
 }
@@ -210,17 +210,17 @@ func (c *converter) state(s *service, f form) string {
 	switch {
 	case !stateful && !s.deployState:
 	case !stateful && (f.typ != types.Dysnomia || slices.Contains(stateless, s.module)):
-		c.note(LeftOut, s.name, "deployState: Dysnomia has no snapshots of it")
+		c.note(LeftOut, s.name, "deployState, because Dysnomia takes no snapshots of this service")
 	case len(nodes(s.mappings)) > 1:
-		c.note(Changed, s.name, "its state is not managed, because it has several instances. For snapshots, make each a service")
+		c.note(Changed, s.name, "the service's data is not managed, because the service has several instances. To get snapshots, make each instance a separate service")
 		if stateful {
 			return "state {\nmanaged = false\n}\n"
 		}
 	case !stateful:
-		c.note(ToDo, s.name, "remove its state block if its module takes no snapshots")
+		c.note(ToDo, s.name, "remove the service's state block if its Dysnomia module takes no snapshots")
 		return "state {}\n"
 	case !s.deployState:
-		c.note(Changed, s.name, "its state is managed and moves with it, although it had no deployState")
+		c.note(Changed, s.name, "the service's data is now managed, and moves with the service, although Disnix had no deployState for it")
 	}
 	return ""
 }

@@ -186,7 +186,7 @@ func Match(all map[string][]Snapshot, services, args []string) (map[string]Snaps
 	}
 	there := strings.Join(slices.Sorted(maps.Keys(all)), ", ")
 	if len(args) == 0 {
-		return nil, fmt.Errorf("no deployed service with managed state is named like one of the components: %s", there)
+		return nil, fmt.Errorf("no deployed service with managed state has the same name as one of the Dysnomia components: %s", there)
 	}
 	out := map[string]Snapshot{}
 	for _, arg := range args {

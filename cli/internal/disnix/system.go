@@ -59,7 +59,7 @@ func readSystem(root *element) (*system, error) {
 	s := &system{map[string]*target{}, map[string]*service{}, map[string]mapping{}}
 	for _, e := range root.child("infrastructure").all() {
 		if s.targets[e.key()] != nil {
-			return nil, e.errorf("target %q is there twice", e.key())
+			return nil, e.errorf("target %q appears twice in the manifest", e.key())
 		}
 		s.targets[e.key()] = &target{was: e.key(), system: e.text("system"), properties: e.child("properties").values(","), containers: readContainers(e.child("containers"))}
 		for _, tag := range coordinatorOnly {
@@ -109,7 +109,7 @@ func (s *system) addService(e *element) error {
 	case storepath.Entry(svc.pkg) == "":
 		return e.errorf("the <pkg> of service %q, %q, is not a path in %s", svc.was, svc.pkg, storepath.Dir)
 	case s.entries[e.key()].service != nil || first.module != svc.module:
-		return e.errorf("service %q is there twice", svc.was)
+		return e.errorf("service %q appears twice in the manifest", svc.was)
 	}
 	s.services[svc.was], s.entries[e.key()] = first, mapping{service: first, pkg: svc.pkg}
 	return nil

@@ -32,7 +32,7 @@ func (i *installer) change(ctx context.Context, req provision.Request) (provisio
 		i.echo.Close()
 	}
 	if i.isMember() != (i.facts.Cluster != "") {
-		return i.facts, provision.Failf("repeat the command", "somebody else has changed this machine meanwhile")
+		return i.facts, provision.Failf("repeat the command", "somebody else changed this machine while this command was running")
 	}
 	apply := i.setUp
 	if req.Op == provision.OpUpgrade {
@@ -58,7 +58,7 @@ func (i *installer) take(ctx context.Context, req provision.Request) (err error)
 		case provision.StepRestart:
 			err = i.restart(ctx)
 		default:
-			err = fmt.Errorf("version %s does not know this step", node.Version)
+			err = fmt.Errorf("Isonomia %s does not know this installation step", node.Version)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", step, err)
@@ -67,7 +67,7 @@ func (i *installer) take(ctx context.Context, req provision.Request) (err error)
 	return nil
 }
 
-const journalHint = "see journalctl -u isonomia there"
+const journalHint = "see journalctl -u isonomia on that machine"
 
 // setUp leaves the node's key even after a failure: the cluster may have admitted it, and would refuse another under its name.
 func (i *installer) setUp(ctx context.Context, req provision.Request) error {
@@ -76,14 +76,14 @@ func (i *installer) setUp(ctx context.Context, req provision.Request) error {
 		return nil
 	}
 	if i.isMember() {
-		return provision.Failf(journalHint, "%v\nThe machine is a member, so it keeps what was installed.", err)
+		return provision.Failf(journalHint, "%v\nThe machine is already a member of the cluster, so the installation is kept.", err)
 	}
 	var left error
 	for _, undo := range slices.Backward(i.undo) {
 		left = errors.Join(left, undo())
 	}
 	if left = errors.Join(left, run(ctx, "systemctl", "daemon-reload")); left != nil {
-		return fmt.Errorf("%w\nNot all could be undone: %w", err, left)
+		return fmt.Errorf("%w\nThe installation could not be undone completely: %w", err, left)
 	}
 	return provision.Failf("", "%v\nThe installation was undone.", err)
 }
@@ -103,16 +103,16 @@ func (i *installer) upgrade(ctx context.Context, req provision.Request) error {
 	hint := journalHint
 	if identify(ctx, i.Installed) != i.facts.Running {
 		if back = replace(i.Installed, former, 0o755); i.Format != provision.Plain {
-			hint += "; its package manager may list the new version until an upgrade succeeds"
+			hint += "; the machine's package manager may list the new version until an upgrade succeeds"
 		}
 	}
 	if back == nil && node.FindAgent(i.cfg.Dir).PID != i.pid {
 		back = i.launch(ctx, "restart")
 	}
 	if back != nil {
-		return provision.Failf(hint, "%v\nGoing back to %s failed too: %v", err, i.facts.Running.Version, back)
+		return provision.Failf(hint, "%v\nRolling back to version %s failed too: %v", err, i.facts.Running.Version, back)
 	}
-	return provision.Failf(hint, "%v\nThe node runs %s as before.", err, i.facts.Running.Version)
+	return provision.Failf(hint, "%v\nThe node runs version %s, as before.", err, i.facts.Running.Version)
 }
 
 func (i *installer) install(ctx context.Context) (err error) {
@@ -226,7 +226,7 @@ func (i *installer) launch(ctx context.Context, verb string) error {
 	}
 	_ = run(ctx, "journalctl", "--sync") // without a journal, the message is shorter
 	log, _ := output(ctx, "", "journalctl", "--unit="+unit, "--lines=6", "--output=cat", "--quiet")
-	return fmt.Errorf("the agent has not come up\n%s", strings.TrimSpace(words.Indent(log, "| ")))
+	return fmt.Errorf("the Isonomia agent did not start\n%s", strings.TrimSpace(words.Indent(log, "| ")))
 }
 
 // write replaces a file, and notes how to undo that. A file that exists keeps its mode.

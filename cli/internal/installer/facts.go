@@ -56,7 +56,7 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		return f, err
 	}
 	if u["LoadState"] == "masked" {
-		return f, provision.Failf("systemctl unmask isonomia", "the unit %s is masked", unit)
+		return f, provision.Failf("systemctl unmask isonomia", "the systemd unit %s is masked", unit)
 	}
 	if i.cfg, i.file, err = i.parse(doctor.Process{Args: commandLine(u), WorkDir: "/"}); err != nil {
 		return f, err
@@ -68,7 +68,7 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		Offered:       identify(ctx, i.Offered), Installed: identify(ctx, i.Installed), Running: identify(ctx, programOf(agent.PID))}
 	f.Maintains, f.PackageManager, f.LacksRuntime, f.KeepData = true, packageManager(), firstProgram("runc", "crun") == "", whyKeep(i.cfg.Dir)
 	if f.Offered.Version == "" {
-		return f, errors.New("the program to install does not tell its version")
+		return f, errors.New("the program to install does not report its version")
 	}
 	if err := i.readIdentity(&f); err != nil {
 		return f, err
@@ -147,9 +147,9 @@ func (i *installer) nameAndAddress(f *provision.Facts) error {
 	f.Name, f.Address = cmp.Or(f.Name, i.cfg.Name, hostname), cmp.Or(i.cfg.Advertise, net.JoinHostPort(host, port))
 	switch {
 	case i.Advertise != "" && i.Advertise != f.Address:
-		return provision.Failf("change advertise in "+cmp.Or(i.file, unit)+" there", "its node has the address %s already", f.Address)
+		return provision.Failf("change the advertise setting in "+cmp.Or(i.file, unit)+" on that machine", "the node on this machine already has the address %s", f.Address)
 	case i.addition != "" && f.HasUnit && i.file != configFile:
-		return provision.Failf("set them in that unit, or remove it", "its unit %s does not read %s, so it cannot be given a name or an address", unit, configFile)
+		return provision.Failf("set the node's name and address in that systemd unit, or remove the unit", "the machine's systemd unit %s does not read %s, so the node cannot be given a name or an address", unit, configFile)
 	}
 	return nil
 }

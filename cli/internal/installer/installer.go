@@ -118,7 +118,7 @@ func (i *installer) answer(ctx context.Context, req provision.Request) (reply pr
 	case provision.OpRemoveKey:
 		err = cmp.Or(os.Remove(i.inDir("recovery.key")), durable.SyncDir(i.cfg.Dir))
 	default:
-		err = fmt.Errorf("version %s does not know the request %q", node.Version, req.Op)
+		err = fmt.Errorf("Isonomia %s does not know the installer request %q", node.Version, req.Op)
 	}
 	return reply, err
 }
@@ -160,7 +160,7 @@ func (i *installer) doctor(ctx context.Context, peers []string) ([]doctor.Findin
 	if json.Unmarshal([]byte(out), &report) == nil && report.Findings != nil {
 		return report.Findings, nil
 	}
-	return nil, cmp.Or(err, errors.New("the doctor gave no report"))
+	return nil, cmp.Or(err, errors.New("the doctor command returned no report"))
 }
 
 func (i *installer) invite(ctx context.Context, person string) (token string, err error) {

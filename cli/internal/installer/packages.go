@@ -46,7 +46,7 @@ func installPackages(ctx context.Context, names []string) error {
 	}
 	log, err := unattended(manager, append(args, names...)...)
 	if err != nil {
-		return provision.Failf("check the names, and that the machine reaches its distribution's mirror", "%s could not install %s: %v\n%s",
+		return provision.Failf("check the package names, and that the machine can reach its distribution's package mirror", "%s could not install %s: %v\n%s",
 			manager, strings.Join(names, ", "), err, strings.TrimSpace(words.Indent(updateLog+log, "| ")))
 	}
 	return nil

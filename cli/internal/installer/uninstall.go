@@ -56,7 +56,7 @@ func (i *installer) stopAll(ctx context.Context) error {
 		}
 	}
 	if node.FindAgent(i.cfg.Dir).Runs || !child.Sweep(i.cfg.Dir, commandTimeout) {
-		return errors.New("its agent or its keeper still runs")
+		return errors.New("the node's agent or its keeper process is still running")
 	}
 	if err := node.CloseMirrors(i.cfg.Dir); err != nil {
 		return err
@@ -101,11 +101,11 @@ func whyKeep(dir string) string {
 	case err != nil:
 		return err.Error()
 	case slices.Contains(sharedDirs, dir) || filepath.Dir(dir) == "/home":
-		return "it is not Isonomia's alone"
+		return "the directory is not used by Isonomia alone"
 	case !exists(filepath.Join(dir, "node.key")):
-		return "it has no node.key, so it may not be a node's"
+		return "the directory has no node.key, so it may not be a node's data directory"
 	case exists(filepath.Join(dir, "recovery.key")):
-		return "it has recovery.key, which opens your backups and belongs in a safe place"
+		return "the directory contains recovery.key, which decrypts your backups and must first be moved to a safe place"
 	}
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {

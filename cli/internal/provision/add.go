@@ -31,8 +31,8 @@ type AddOptions struct {
 
 const (
 	aliveWithin = time.Minute
-	incomplete  = "not all is done; the same command continues from here"
-	udpHint     = "let firewalls and security groups pass UDP to that port; --advertise HOST=ADDRESS chooses another address"
+	incomplete  = "some steps are not finished; run the same command again to continue"
+	udpHint     = "allow UDP to the node's port in firewalls and security groups, or choose another address with --advertise HOST=ADDRESS"
 )
 
 type adding struct {
@@ -70,7 +70,7 @@ func (a *adding) plan(ctx context.Context) (err error) {
 		} else if err != nil {
 			e := Explain(err)
 			e.Message = fmt.Sprintf("cannot add nodes through %s: %s", a.Client.Socket(), e.Message)
-			e.Hint = strings.TrimSpace(e.Hint + " For a new cluster, give a new name with --context.")
+			e.Hint = strings.TrimSpace(e.Hint + " To create a new cluster, give a new name with --context.")
 			return e
 		}
 	}
@@ -88,7 +88,7 @@ func (a *adding) plan(ctx context.Context) (err error) {
 		}
 	}
 	if closed && a.founder == nil {
-		return Failf("for a new cluster, give a new name with --context", "the last node of your cluster was uninstalled, and none of these machines has its data")
+		return Failf("to create a new cluster, give a new name with --context", "the last node of your cluster was uninstalled, and none of these machines has the cluster's data")
 	}
 	if a.cluster.id == "" {
 		a.founder = a.machines[0]
@@ -114,7 +114,7 @@ func clusterOf(ctx context.Context, client *api.Client) (cluster, error) {
 		return cluster{}, err
 	}
 	if e.Name != "" && e.Role != state.RoleAdmin {
-		return cluster{}, &api.Error{Code: api.CodeDenied, Message: "that needs an admin, and you are a " + e.Role}
+		return cluster{}, &api.Error{Code: api.CodeDenied, Message: "this command needs an admin, and you are a " + e.Role}
 	}
 	members, err := client.Members(ctx)
 	return cluster{e.Cluster, members.Members}, err
@@ -162,21 +162,21 @@ func (a *adding) check(ctx context.Context) error {
 			findings = append(findings, doctor.Finding{Code: doctor.CodePeerUDP, Status: status, Message: text, Remedy: udpHint})
 		}
 		if len(reply.Silent) > 0 {
-			silence(doctor.Failure, "it gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
+			silence(doctor.Failure, "this node gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
 		}
 		outside := sync.OnceValue(func() string { return m.outside(ctx) }) // it runs ssh
 		answersOutside := func() bool { return outside() != m.facts.Address && answers(ctx, outside()) }
 		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
 		case !slices.Contains(fromHere(), m.facts.Address):
 		case m == a.founder && answersOutside():
-			silence(doctor.Warning, text+", so it logs in at "+outside())
+			silence(doctor.Warning, text+", so this computer logs in at "+outside())
 		case m == a.founder:
 			silence(doctor.Failure, text+", and could not log in")
 		case a.opts.Role == state.RoleWorker:
 		case answersOutside():
-			silence(doctor.Warning, text+", so its commands use "+outside())
+			silence(doctor.Warning, text+", so commands from this computer use "+outside())
 		default:
-			silence(doctor.Warning, text+", so its commands depend on other managers")
+			silence(doctor.Warning, text+", so commands from this computer must go through other managers")
 		}
 		return cmp.Or(err, a.judge(m, findings))
 	})
@@ -236,7 +236,7 @@ func (a *adding) learnManagers(ctx context.Context) {
 		}
 	}
 	if err := a.Login.Refresh(ctx, outside); err != nil {
-		a.warn(a.machines[0], "your login will know the new managers only after its next command: "+err.Error())
+		a.warn(a.machines[0], "your login could not be updated, and will learn of the new managers with your next command: "+err.Error())
 	}
 }
 
@@ -268,7 +268,7 @@ func (a *adding) awaitAlive(ctx context.Context, m *machine) error {
 		return slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.ID == m.facts.NodeID && alive(n) })
 	})
 	if !m.done {
-		return Failf("see isonomia members here, and isonomia doctor there", "its agent runs, but the cluster does not see %s alive", m.facts.Name)
+		return Failf("run isonomia members on this computer, and isonomia doctor on that machine", "the agent runs, but the cluster does not see node %s as alive", m.facts.Name)
 	}
 	a.sayf(m, "node %s is up, version %s", m.facts.Name, m.facts.Running.Version)
 	return nil

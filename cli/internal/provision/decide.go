@@ -18,9 +18,9 @@ func suitable(m *machine, earlier []*machine) error {
 	case m.survey.os != "linux":
 		return Failf("", "a node needs Linux, and this machine runs %s", m.survey.os)
 	case !m.survey.systemd:
-		return Failf("start its agent by hand: see docs/guides/CLUSTER.md", "this machine does not run systemd")
+		return Failf("start the agent on that machine by hand: see docs/guides/CLUSTER.md", "this machine does not run systemd")
 	case m.survey.installed != "" && !strings.HasPrefix(path.Base(m.survey.installed), "isonomia"):
-		return Failf("name the program itself in ExecStart", "its unit isonomia.service runs %s", m.survey.installed)
+		return Failf("make ExecStart in the systemd unit run the isonomia program directly", "its unit isonomia.service runs %s", m.survey.installed)
 	}
 	for _, other := range earlier {
 		if other.survey.instance == m.survey.instance {
@@ -63,39 +63,39 @@ func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err erro
 }
 
 func mayBelong(f Facts, c cluster) error {
-	wipe := "to give up that node and its data in " + f.Dir + ": isonomia node uninstall --delete-data USER@HOST"
+	wipe := "to delete that node and its data in " + f.Dir + ": isonomia node uninstall --delete-data USER@HOST"
 	switch {
 	case f.Cluster != "" && f.Cluster != c.id:
-		return Failf("to extend that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
+		return Failf("to add nodes to that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
 	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && gone(n) }):
-		return Failf("one that has left returns with isonomia agent --prepare --rejoin and a start of its unit; "+wipe, "node %s has left the cluster, or was removed", f.Name)
+		return Failf("to bring back a node that has left, run isonomia agent --prepare --rejoin on it and start its systemd unit; "+wipe, "node %s has left the cluster, or was removed", f.Name)
 	case f.ByHand && f.Cluster == "":
-		return Failf("stop it", "an agent that systemd did not start uses %s", f.Dir)
+		return Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
 	}
 	return nil
 }
 
 // distinct checks that a machine has a name and an address of its own.
 func distinct(m *machine, earlier []*machine, c cluster) error {
-	const rename = "give it another name: NAME=USER@HOST"
+	const rename = "give the new node another name: NAME=USER@HOST"
 	f := m.facts
 	switch {
 	case !state.ValidName(f.Name):
 		return Failf(nameHint, "%q cannot be the name of a node", f.Name)
 	case m.Name != "" && m.Name != f.Name:
-		return Failf("leave out "+m.Name+"=", "its node has the name %s already", f.Name)
+		return Failf("leave out "+m.Name+"=", "the node on this machine already has the name %s", f.Name)
 	}
 	for _, other := range earlier {
 		switch {
 		case other.facts.Name == f.Name:
-			return Failf(rename, "%s is also the name of %s", f.Name, other.Destination)
+			return Failf(rename, "%s is also the name of the node on %s", f.Name, other.Destination)
 		case other.facts.Address == f.Address:
 			return Failf("choose addresses with --advertise HOST=ADDRESS", "%s is also the address of %s", f.Address, other.Destination)
 		}
 	}
 	for _, n := range c.members {
 		if n.Name == f.Name && n.ID != f.NodeID && n.Status != statusRemoved {
-			return Failf(rename+"; or, if it replaces that node: isonomia remove "+n.Name, "the cluster has another node with the name %s", n.Name)
+			return Failf(rename+"; or, if the new node replaces the existing one: isonomia remove "+n.Name, "the cluster has another node with the name %s", n.Name)
 		}
 	}
 	return nil

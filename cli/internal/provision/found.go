@@ -77,14 +77,14 @@ func (a *adding) fetchKey(ctx context.Context, m *machine) error {
 	}
 	file := cmp.Or(a.opts.KeyFile, filepath.Join(a.Dir, fmt.Sprintf("recovery-%.8s.key", url.PathEscape(a.cluster.id))))
 	if err := storeKey(file, reply.Secret); err != nil {
-		return Failf(keyFileHint, "the recovery key stays on the node: %v", err)
+		return Failf(keyFileHint, "the recovery key could not be saved on this computer, and stays on the node: %v", err)
 	}
 	wait.Retry(ctx, aliveWithin, pollEvery, func() bool { // a new cluster takes a moment to reach the newest version of State
 		_, err = a.Client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: reply.Secret})
 		return err == nil || Explain(err).Code == api.CodeUsage
 	})
 	if err != nil && Explain(err).Code == api.CodeUsage {
-		a.warn(m, "the recovery key on the node and in "+file+" has been replaced meanwhile")
+		a.warn(m, "the recovery key on the node and in "+file+" has been replaced meanwhile by a newer key")
 		return nil
 	}
 	if err != nil {

@@ -78,7 +78,7 @@ func (m *machine) connect(ctx context.Context, password func(destination string,
 	if err == nil && uid != "0" {
 		err = m.shell.sudo(func(again bool) (string, error) {
 			if password == nil {
-				return "", Failf("run this on a terminal, connect as root, or give that user NOPASSWD in sudoers", "sudo asks for a password, and there is no terminal to ask on")
+				return "", Failf("run this command in a terminal, connect as root, or give the SSH user NOPASSWD in sudoers", "sudo asks for a password, and there is no terminal to ask on")
 			}
 			return password(m.Destination, again)
 		})
@@ -103,7 +103,7 @@ func (m *machine) stage(p *payload) error {
 			return fmt.Errorf("send %s: %w", p.name, err)
 		}
 		if _, err := m.shell.run(fmt.Sprintf(unpack[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
-			return fmt.Errorf("%s does not run there: %w", p.name, err)
+			return fmt.Errorf("%s does not run on that machine: %w", p.name, err)
 		}
 	}
 	// The first releases have no installer. For a downgrade to one, the installed program serves.
@@ -141,7 +141,7 @@ func (m *machine) call(req Request) (reply Reply, err error) {
 	case err != nil:
 		return reply, err
 	case json.Unmarshal([]byte(answer), &reply) != nil:
-		return reply, Failf("repeat the command", "the installer has ended: %s", words.OneLine(output))
+		return reply, Failf("repeat the command", "the installer exited without a valid answer: %s", words.OneLine(output))
 	case reply.Error != nil:
 		return reply, reply.Error
 	}

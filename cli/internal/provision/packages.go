@@ -33,14 +33,14 @@ func (a *adding) choosePackages() (err error) {
 		case (m.packages != nil || wantsRuntime) && !m.facts.Maintains:
 			m.err = tooOld(m.facts)
 		case m.packages != nil && m.facts.PackageManager == "":
-			m.err = Failf("install "+strings.Join(m.packages, ", ")+" there yourself", "it has neither apt-get nor dnf")
+			m.err = Failf("install "+strings.Join(m.packages, ", ")+" there yourself", "this machine has neither apt-get nor dnf")
 		}
 	}
 	return a.failure(unchanged)
 }
 
 func tooOld(f Facts) error {
-	return Failf("upgrade it first: isonomia node upgrade", "its version %s cannot do that", f.Offered.Version)
+	return Failf("upgrade the node first: isonomia node upgrade", "the node's version %s does not support this command", f.Offered.Version)
 }
 
 func namesRuntime(packages []string) bool {

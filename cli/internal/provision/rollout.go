@@ -47,7 +47,7 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 		}
 	}
 	if unknown != nil {
-		return nil, usagef("name the machines once: isonomia node upgrade USER@HOST...", "it is not known how ssh reaches %s", strings.Join(unknown, ", "))
+		return nil, usagef("name the machines once, and their SSH addresses are remembered: isonomia node upgrade USER@HOST...", "no SSH address is known for %s", strings.Join(unknown, ", "))
 	}
 	return targets, nil
 }
@@ -57,7 +57,7 @@ func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
 	f := m.facts
 	switch {
 	case f.Cluster == "":
-		return nil, Failf("isonomia node add makes it one", "this machine is not a node")
+		return nil, Failf("to make the machine a node, use isonomia node add", "this machine is not a node")
 	case f.Cluster != c.id:
 		return nil, Failf("", "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
 	case m.Name != "" && m.Name != f.Name:
@@ -65,11 +65,11 @@ func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
 	case f.Left:
 		return nil, Failf("", "node %s has left the cluster, or was removed", f.Name)
 	case f.ByHand || !f.HasUnit:
-		return nil, Failf("upgrade it by hand: see docs/guides/UPGRADE.md", "its agent does not run as the unit isonomia.service")
+		return nil, Failf("upgrade this node by hand: see docs/guides/UPGRADE.md", "the node's agent does not run as the systemd unit isonomia.service")
 	case f.Running == f.Offered && f.Installed == f.Offered:
 		return nil, nil
 	case f.StopsServices:
-		return nil, Failf("drain it and upgrade it by hand", "a restart would stop its services: the unit has --stop-services or --back-within 0, or lacks KillMode=process")
+		return nil, Failf("drain the node, and upgrade it by hand", "a restart of the agent would stop the node's services: its systemd unit has --stop-services or --back-within 0, or lacks KillMode=process")
 	}
 	if has := cmp.Or(f.Running, f.Installed); has != f.Offered && !allowDowngrade {
 		if err := checkNewer(f.Offered.Version, has.Version); err != nil {
@@ -85,7 +85,7 @@ func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
 // checkNewer refuses a version that is older, or may be. The first releases have a commit for a version, and precede
 // all that have a number.
 func checkNewer(offered, has string) error {
-	const hint = "add --allow-downgrade to install it anyway"
+	const hint = "add --allow-downgrade to install this version anyway"
 	numbered := func(version string) string {
 		if !strings.Contains(version, ".") { // a commit may consist of digits
 			return ""
@@ -97,9 +97,9 @@ func checkNewer(offered, has string) error {
 	unrelated := semver.IsValid(a) && semver.IsValid(b) && strings.HasPrefix(a, "v0.0.0-") != strings.HasPrefix(b, "v0.0.0-")
 	switch order := semver.Compare(a, b); {
 	case order == 0 || unrelated:
-		return Failf(hint, "it has %s, and it is not known whether this build of %s is newer", has, offered)
+		return Failf(hint, "the node has version %s, and it is not known whether this build of %s is newer", has, offered)
 	case order < 0:
-		return Failf(hint, "it has %s, and %s would be a downgrade", has, offered)
+		return Failf(hint, "the node has version %s, and %s would be a downgrade", has, offered)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (v view) mayRestart(id string) error {
 		}
 	}
 	if n := v.member(id); votes(n) && alive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
-		return Failf("bring them back first, or remove them", "a restart of %s would lose the quorum, because voters are absent: %s", n.Name, strings.Join(absent, ", "))
+		return Failf("first bring the absent voters back online, or remove them from the cluster", "a restart of %s would lose the quorum, because voters are absent: %s", n.Name, strings.Join(absent, ", "))
 	}
 	return nil
 }
@@ -153,14 +153,14 @@ var harms = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachab
 // well returns nil if a node is back with the offered version, and nothing is worse than before.
 func (v view) well(f Facts, before view) error {
 	if n := v.member(f.NodeID); !alive(n) || n.Version != f.Offered.Version {
-		return fmt.Errorf("the cluster sees %s as %s, with version %s", f.Name, n.Status, n.Version)
+		return fmt.Errorf("the cluster sees node %s as %s, with version %s", f.Name, n.Status, n.Version)
 	}
 	for _, p := range v.problems {
 		same := func(q api.Problem) bool {
 			return p.Code == q.Code && p.System == q.System && p.Service == q.Service && p.Node == q.Node
 		}
 		if slices.Contains(harms, health.Code(p.Code)) && !slices.ContainsFunc(before.problems, same) {
-			return fmt.Errorf("there is a new problem: %s", p.Message)
+			return fmt.Errorf("the cluster reports a new problem: %s", p.Message)
 		}
 	}
 	return nil

@@ -178,7 +178,7 @@ func (r *run) finish(ctx context.Context, err error) (Report, error) {
 		r.report.Machines = append(r.report.Machines, line)
 	}
 	if err != nil && ctx.Err() != nil {
-		err = Failf("a machine finishes a change that it has begun; repeat the command for the rest", "interrupted")
+		err = Failf("each machine finishes the change that it has begun; repeat the command for the remaining changes", "interrupted")
 	}
 	return r.report, err
 }

@@ -103,7 +103,7 @@ func (s *shell) await() (signal, output string, err error) {
 		return "", "", &api.Error{Code: api.CodeUnreachable, Message: "the SSH connection broke: " + why, Hint: "repeat the command"}
 	}
 	return "", "", &api.Error{Code: api.CodeUnreachable, Message: "no SSH connection: " + why,
-		Hint: "plain ssh must get a shell there; questions about host keys and passwords need a terminal"}
+		Hint: "check that plain ssh gets a shell on that machine; if ssh asks about a host key or a password, run this command in a terminal"}
 }
 
 // begin starts a script. In braces, one that is cut short does not run. A failure ends the shell, which would
@@ -134,7 +134,7 @@ func (s *shell) put(name string, data []byte) error {
 	_, _ = s.in.Write(data) // as in send
 	sum, err := s.expect("ok")
 	if err == nil && !strings.HasPrefix(sum, checksum(data)) {
-		return errors.New("the file was damaged on its way")
+		return errors.New("the file was damaged while it was copied to the machine")
 	}
 	return err
 }

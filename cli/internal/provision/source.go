@@ -69,7 +69,7 @@ func OpenSource(from string) (*Source, error) {
 	}
 	sums, err := textfile.ReadFile(filepath.Join(dir, sumsFile), textfile.MaxSetting)
 	if err != nil {
-		return nil, usagef("archives and packages need the "+sumsFile+" of make dist beside them", "--from %s cannot be verified: %v", from, err)
+		return nil, usagef("archives and packages need the "+sumsFile+" file from make dist in the same directory", "--from %s cannot be verified: %v", from, err)
 	}
 	for _, f := range parseSums(dir, string(sums)) {
 		if _, err := os.Stat(f.path); err == nil && (info.IsDir() || f.path == filepath.Clean(from)) {
@@ -128,13 +128,13 @@ func (s *Source) choose(m survey) (sourceFile, error) {
 	case len(files) == 1:
 		return files[0], nil
 	case len(files) > 1:
-		return sourceFile{}, Failf("give one of them with --from", "both %s and %s fit", files[0].path, files[1].path)
+		return sourceFile{}, Failf("choose one of these files with --from", "both %s and %s fit", files[0].path, files[1].path)
 	case m.packaged:
-		return sourceFile{}, Failf(fromHint, "%s belongs to a package, and %s has no %s", m.installed, s.name, format)
+		return sourceFile{}, Failf(fromHint, "%s was installed by the package manager, and %s has no %s", m.installed, s.name, format)
 	case m.installed != "":
-		return sourceFile{}, Failf("give an archive with --from", "%s was installed without a package, and %s has only packages", m.installed, s.name)
+		return sourceFile{}, Failf("give a tar.gz archive with --from", "%s was installed without the package manager, and %s has only deb or rpm packages", m.installed, s.name)
 	}
-	return sourceFile{}, Failf("give an archive with --from", "the machine's package manager cannot install %s", s.name)
+	return sourceFile{}, Failf("give a tar.gz archive with --from", "the machine's package manager cannot install %s", s.name)
 }
 
 func load(path string, format Format, sum string) (*payload, error) {
@@ -145,7 +145,7 @@ func load(path string, format Format, sum string) (*payload, error) {
 	defer f.Close()
 	data, err := readPayload(f)
 	if err == nil && sum != "" && checksum(data) != sum {
-		return nil, Failf("copy or build it again", "%s does not have the checksum that %s lists", path, sumsFile)
+		return nil, Failf("copy or build the file again", "%s does not have the checksum that %s lists", path, sumsFile)
 	}
 	if err == nil && strings.HasSuffix(path, archiveExt) {
 		data, err = programIn(data)
@@ -163,7 +163,7 @@ func load(path string, format Format, sum string) (*payload, error) {
 func readPayload(r io.Reader) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxPayload+1))
 	if len(data) > maxPayload {
-		return nil, fmt.Errorf("it is larger than %d MiB", maxPayload>>20)
+		return nil, fmt.Errorf("the file is larger than %d MiB", maxPayload>>20)
 	}
 	return data, err
 }
@@ -176,7 +176,7 @@ func programIn(archive []byte) ([]byte, error) {
 	for entries := tar.NewReader(plain); ; {
 		switch h, err := entries.Next(); {
 		case err == io.EOF:
-			return nil, errors.New("it has no file isonomia")
+			return nil, errors.New("the archive has no file named isonomia")
 		case err != nil:
 			return nil, err
 		case strings.TrimPrefix(h.Name, "./") == "isonomia":

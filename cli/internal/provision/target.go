@@ -24,7 +24,7 @@ type Target struct {
 	Advertise   string   `json:"-"`
 }
 
-const nameHint = "a node's name has lower-case letters, digits and inner hyphens; give one as NAME=USER@HOST"
+const nameHint = "a node's name may have only lower-case letters, digits and inner hyphens; give a name as NAME=USER@HOST"
 
 // ParseTargets reads arguments of the form [NAME=][USER@]HOST. The keys of advertise are their names or hosts.
 func ParseTargets(args, options []string, advertise map[string]string) ([]Target, error) {
@@ -38,17 +38,17 @@ func ParseTargets(args, options []string, advertise map[string]string) ([]Target
 		}
 		odd := func(r rune) bool { return r == ' ' || r == ',' || !unicode.IsPrint(r) }
 		if t.host() == "" || strings.ContainsAny(t.Destination[:1], "-@") || strings.ContainsFunc(t.Destination, odd) {
-			return nil, usagef("for example root@10.0.0.1, or a Host of ~/.ssh/config", "%q is not USER@HOST", arg)
+			return nil, usagef("write a destination such as root@10.0.0.1, or the name of a Host in ~/.ssh/config", "%q is not USER@HOST", arg)
 		}
 		if strings.Count(t.host(), ":") == 1 && !strings.HasPrefix(t.Destination, "ssh://") {
-			return nil, usagef("write ssh://"+t.Destination, "ssh takes no port in %q", arg)
+			return nil, usagef("write ssh://"+t.Destination, "ssh does not accept a port in the form %q", arg)
 		}
 		targets = append(targets, t)
 	}
 	for key, address := range advertise {
 		i := slices.IndexFunc(targets, func(t Target) bool { return key == t.Name || key == t.host() || key == t.Destination })
 		if i < 0 || key == "" || address == "" {
-			return nil, usagef("for example n1=root@203.0.113.7 --advertise n1=203.0.113.7", "--advertise %s=%s needs one of the machines, and an address", key, address)
+			return nil, usagef("for example n1=root@203.0.113.7 --advertise n1=203.0.113.7", "--advertise %s=%s must name one of the given machines, and an address for it", key, address)
 		}
 		targets[i].Advertise = address
 	}
@@ -76,7 +76,7 @@ func readNotes(dir string) (n notes, err error) {
 		err = json.Unmarshal(text, &n)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return n, Failf("mend or delete it: it only says how ssh reaches each node", "read %s: %v", path, err)
+		return n, Failf("repair or delete this file: it only records how ssh reaches each node", "read %s: %v", path, err)
 	}
 	if n.Nodes == nil {
 		n.Nodes = map[string]Target{}

@@ -88,20 +88,20 @@ func planRemoval(m *machine, c cluster, deleteData bool) (Removal, error) {
 	case !f.Maintains:
 		return r, tooOld(f)
 	case f.ByHand:
-		return r, Failf("stop it", "an agent that systemd did not start uses %s", f.Dir)
+		return r, Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
 	case deleteData && f.KeepData != "":
-		return r, Failf("mend that, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
+		return r, Failf("correct that, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
 	case f.Cluster == "" || f.Left || self >= 0 && gone(c.members[self]):
 	case self < 0 && (f.Runs || f.Enabled):
-		return r, Failf("log in to that cluster; or, to do without its leave, run systemctl disable --now isonomia there, and repeat this",
-			"this machine is node %s of a cluster (%.8s) that you do not reach", f.Name, f.Cluster)
+		return r, Failf("log in to that cluster; or, to uninstall without leaving the cluster properly, run systemctl disable --now isonomia on the machine, and repeat this command",
+			"this machine is node %s of a cluster (%.8s) that you cannot reach from here", f.Name, f.Cluster)
 	case self < 0:
 	case len(others) == 0:
 		r.Last = true
 	case !slices.ContainsFunc(others, func(n api.Member) bool { return n.Role != state.RoleWorker }):
-		return r, Failf("uninstall the workers first", "%s is the last manager, and %s depends on it", f.Name, others[0].Name)
+		return r, Failf("uninstall the worker nodes first", "%s is the last manager, and the worker %s depends on it", f.Name, others[0].Name)
 	case !alive(c.members[self]):
-		return r, Failf("start its agent; or give up what only it has: isonomia remove "+f.Name, "%s is %s, so it cannot hand over its data", f.Name, c.members[self].Status)
+		return r, Failf("start the node's agent; or abandon the data that only this node has: isonomia remove "+f.Name, "node %s is %s, so it cannot hand over its data to other nodes", f.Name, c.members[self].Status)
 	default:
 		r.Leaves = true
 	}

@@ -116,7 +116,7 @@ func (u *upgrading) upgrade(ctx context.Context, m *machine, before view) error 
 		return err
 	}
 	if _, err := u.await(ctx, steadyFor, func(v view) error { return v.well(m.facts, before) }); err != nil {
-		return Failf("see isonomia status --all; the same command continues with the other nodes", "%s runs the new program, but %s", m.facts.Name, Explain(err).Message)
+		return Failf("see isonomia status --all; run the same command again to continue with the other nodes", "node %s runs the new version, but %s", m.facts.Name, Explain(err).Message)
 	}
 	u.sayf(m, "%s is well", m.facts.Name)
 	return nil

@@ -39,7 +39,7 @@ func (f *Flags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.caFile, "ca-file", "", "S3: `file` with the certificate of the server's private CA (default $AWS_CA_BUNDLE)")
 	flags.StringVar(&f.sshKeyFile, "ssh-key-file", "", "SFTP: `file` with a private key that has no passphrase")
 	flags.StringVar(&f.passwordFile, "password-file", "", "SFTP: `file` with the password (default: the value of $ISONOMIA_SFTP_PASSWORD)")
-	flags.StringArrayVar(&f.hostKeys, "host-key", nil, "SFTP: the server's `fingerprint`, SHA256:... (default: from known_hosts, else the one that it shows)")
+	flags.StringArrayVar(&f.hostKeys, "host-key", nil, "SFTP: the server's `fingerprint`, SHA256:... (default: from known_hosts, else the key that the server presents)")
 }
 
 // Read returns the URL, completed from the environment, and its login. It tells notices of a host key that it has
@@ -112,7 +112,7 @@ func readCA(file string) (string, error) {
 		}
 	}
 	if !found || len(kept) > maxFile {
-		return "", fmt.Errorf("the CA file %s must have certificates in PEM form, at most %d KiB of them", file, maxFile>>10)
+		return "", fmt.Errorf("the CA file %s must contain certificates in PEM form, and be at most %d KiB", file, maxFile>>10)
 	}
 	return string(kept), nil
 }

@@ -32,7 +32,7 @@ func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote
 			return login, err
 		}
 		if login.Password = strings.TrimRight(text, "\r\n"); login.Password == "" || strings.ContainsAny(login.Password, "\r\n") {
-			return login, fmt.Errorf("--password-file: %s must have one line, the password", f.passwordFile)
+			return login, fmt.Errorf("--password-file: %s must have one line, which is the password", f.passwordFile)
 		}
 	}
 	if f.sshKeyFile != "" {
@@ -62,7 +62,7 @@ func readKey(file string) (string, error) {
 	}
 	_, err = ssh.ParsePrivateKey([]byte(text))
 	if _, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
-		return "", fmt.Errorf("--ssh-key-file: %s has a passphrase; make a key for backups alone: ssh-keygen -t ed25519 -N '' -f backup-key", file)
+		return "", fmt.Errorf("--ssh-key-file: %s has a passphrase; create a separate key without one for backups: ssh-keygen -t ed25519 -N '' -f backup-key", file)
 	} else if err != nil {
 		return "", fmt.Errorf("--ssh-key-file: %s is not a private key in OpenSSH or PEM form (give the file without .pub): %w", file, err)
 	}
@@ -76,9 +76,9 @@ func (f *Flags) pin(ctx context.Context, login *remote.Login, u remote.URL, home
 	}
 	shown, err := remote.ScanHostKey(ctx, u)
 	if err != nil {
-		return fmt.Errorf("ask %s for its host key: %w; if only the cluster can reach it, give --host-key", u.Host, err)
+		return fmt.Errorf("ask %s for its host key: %w; if only the cluster can reach the server, give its fingerprint with --host-key", u.Host, err)
 	}
-	fmt.Fprintf(notices, "%s is not in known_hosts. It shows the host key %s\n", u.Host, shown)
+	fmt.Fprintf(notices, "%s is not in known_hosts. The server shows the host key %s\n", u.Host, shown)
 	login.HostKeys, login.Scanned = []string{shown}, true
 	return nil
 }
@@ -102,7 +102,7 @@ func (f *Flags) trustedKeys(u remote.URL, home string) (pins []string, _ error) 
 	for _, file := range files {
 		known, err := knownKeys(file, u.SSHAddress())
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%w; mend the file, or give the server's fingerprint with --host-key", err)
+			return nil, fmt.Errorf("%w; repair the known_hosts file, or give the server's fingerprint with --host-key", err)
 		}
 		pins = append(pins, known...)
 	}
@@ -122,7 +122,7 @@ func parseHostKey(text string) (string, error) {
 			return ssh.FingerprintSHA256(key), nil
 		}
 	}
-	return "", errors.New("--host-key must be a fingerprint, SHA256:...; on the server this prints it: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
+	return "", errors.New("--host-key must be a fingerprint, SHA256:...; to print the fingerprint, run this on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
 }
 
 // knownKeys returns the fingerprints that a known_hosts file has for an address.

@@ -28,21 +28,21 @@ func (p project) django(g *Guess, wsgi string) (install, finish []string) {
 	g.Found = "a Django project (" + wsgi + ")"
 	g.settings = capture(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
 	if g.settings == "" {
-		g.note(wsgi + " names no default settings. Yours must have the hosts in ALLOWED_HOSTS.")
+		g.note(wsgi + " names no default settings module. Your Django settings must list the application's hosts in ALLOWED_HOSTS.")
 		return nil, nil
 	}
 	g.health, g.leaveOut = djangoHealth(p.read(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
-	g.note(SettingsFile + " extends your settings: no DEBUG, and so no welcome page; hosts and database from the model; static files.")
+	g.note(SettingsFile + " extends your Django settings. It turns DEBUG off, so there is no welcome page. It takes the hosts and the database from the model, and sets up static files.")
 	file := strings.ReplaceAll(g.settings, ".", "/")
 	var settings string
 	for _, name := range p.find(file+".py", file+"/*.py", path.Dir(file)+"/base.py") {
 		settings += p.read(name)
 	}
 	if strings.Contains(settings, "django-insecure-") {
-		g.note("SECRET_KEY is the one for development. Add SECRET_KEY = secret.django-key to env, and set that: isonomia secret --help")
+		g.note("SECRET_KEY is still the key for development. Add SECRET_KEY = secret.django-key to env in the model, and set that secret: see isonomia secret --help")
 	}
 	if !p.opts.Database && strings.Contains(settings, "backends.sqlite3") {
-		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this with --database postgresql.")
+		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this command with --database postgresql.")
 	}
 	if strings.Contains(settings, "MEDIA_ROOT") {
 		g.note("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/guides/VOLUMES.md.")

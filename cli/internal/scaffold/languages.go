@@ -51,7 +51,7 @@ func (p project) rust() *Guess {
 	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.withAssets(build), network: true, bin: "bin", command: "bin/" + program,
 		fixedPort: fixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
 		health: healthPath(p.read("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
-		Notes: []string{"The node that builds it needs cargo in /usr/bin or /usr/local/bin."}}
+		Notes: []string{"The node that builds the project needs cargo in /usr/bin or /usr/local/bin."}}
 }
 
 // withAssets adds to a compiler's command the copying of what programs usually read while they run.
@@ -94,7 +94,7 @@ func (p project) python() *Guess {
 		install = append(install, more...)
 	}
 	if unpinned {
-		g.note("There is no requirements.txt, so each build takes the newest " + app.framework + ". Name versions and other packages after pip install in the model.")
+		g.note("There is no requirements.txt, so each build installs the newest " + app.framework + ". To choose versions or add packages, edit the pip install command in the model.")
 	}
 	if app.server == "" {
 		g.fixedPort = fixedPort(p.read(app.file))
@@ -190,7 +190,7 @@ func (p project) node() *Guess {
 	if p.has("package-lock.json") {
 		g.build = []string{"npm ci"}
 	} else if locks := p.find("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {
-		g.note("npm does not read " + locks[0] + ". Change the build if the nodes have your package manager.")
+		g.note("npm does not read " + locks[0] + ". If the nodes have your package manager, change the model's build command to use it.")
 	}
 	if manifest.Scripts.Build != "" {
 		g.build = append(g.build, "npm run build")

@@ -34,7 +34,7 @@ func parseProcfile(text string) (all []process) {
 }
 
 func (p project) procfile() *Guess {
-	return &Guess{Kind: Procfile, Found: "a program", Notes: []string{"Nothing is built or installed: the nodes need what the command uses."}}
+	return &Guess{Kind: Procfile, Found: "a program", Notes: []string{"Nothing is built or installed, so the nodes must already have the programs that the Procfile's command uses."}}
 }
 
 const maxWorkers = 20
@@ -104,7 +104,7 @@ func (p project) asSite(g *Guess, found string) *Guess {
 		return g
 	}
 	g.health, g.Packages = "/", append(g.Packages, ospackage.Of("python3"))
-	g.note("Python's simple server publishes every file of the package. With --host and no --health, Isonomia serves them itself.")
+	g.note("Python's simple server publishes every file of the package. If you give --host and no --health, Isonomia serves the files itself.")
 	return g
 }
 

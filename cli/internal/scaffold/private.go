@@ -33,7 +33,7 @@ func Private(files fs.FS) []string {
 
 // Ignore returns the text of the package's ignore file.
 func (g Guess) Ignore(private []string) []byte {
-	return []byte("# What stays on this machine. The patterns are those of .gitignore.\n" +
+	return []byte("# Files that are not sent to the cluster. The patterns work as in .gitignore.\n" +
 		strings.Join(append([]string{"/" + ModelFile, "/*.vars.hcl"}, g.leaveOut...), "\n") +
-		"\n\n# History, passwords and keys. To send one after all, add a line such as !ca.pem\n" + strings.Join(private, "\n") + "\n")
+		"\n\n# History, passwords and keys. To send one of these files anyway, add a line such as !ca.pem\n" + strings.Join(private, "\n") + "\n")
 }

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	frame = `# How Isonomia runs this project: a guess of isonomia init, for you to edit.
+	frame = `# This model tells Isonomia how to run the project. isonomia init guessed it, so check and edit it.
 # Isonomia's docs/models/MODEL.md describes the language.
 
-# system = %[1]q # keeps it apart from other projects in the cluster
+# system = %[1]q # separates this project from others in the cluster
 
-expose = "cluster" # only its own services can connect to a port, unless that says "public"
+expose = "cluster" # only this project's services can connect to a port, unless the port says "public"
 
 service %[1]q {
 %[2]s}
@@ -35,14 +35,14 @@ command = ["sh", "-c", "sed -n '/^.$/q'; printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHell
 }
 `
 	imageVariable = `
-# Each deploy builds it on this computer. It may also be a name in a registry, or a file from docker save.
+# Each deploy builds the image on this computer. The value may also be an image in a registry, or a file from docker save.
 variable "image" {
 default = "./%s"
 }
 `
 	image = `type = "image"
 image = var.image
-%s# isolation = "container" # if it must start as root, as under Docker; the nodes then need runc
+%s# isolation = "container" # if the image must start as root, as under Docker; the nodes then need runc
 
 port "http" {
 %sto = %d # where the program in the image listens
@@ -52,7 +52,7 @@ env = %s
 }
 `
 	ingress = `
-# Every node answers for this host, with HTTPS.
+# Every node serves this host name over HTTPS.
 ingress %s {
 %s}
 `
@@ -63,7 +63,7 @@ type = "postgresql-database"
 
 service %q {
 type = "postgresql"
-replicas = %d # on other nodes; one takes over if the server's node fails
+replicas = %d # standbys on other nodes; a standby takes over if the server's node fails
 }
 `
 )
@@ -86,7 +86,7 @@ func (g Guess) Model() []byte {
 		body = g.program(types.Process, "")
 	}
 	if !g.onlyFiles {
-		body += g.healthBlock() + "\n# instances = 2 # each on another node\n"
+		body += g.healthBlock() + "\n# instances = 2 # each instance runs on a different node\n"
 	}
 	if g.opts.Host != "" {
 		rest += fmt.Sprintf(ingress, literal(g.opts.Host), g.route())
@@ -96,26 +96,26 @@ func (g Guess) Model() []byte {
 
 // route returns the body of the ingress.
 func (g Guess) route() string {
-	const uploads = "buffer_uploads = true # slow visitors occupy no worker; remove it if the program needs bodies as they arrive\n"
+	const uploads = "buffer_uploads = true # slow clients do not block a worker; remove this if the program needs request bodies as they arrive\n"
 	name := literal(g.Service)
 	switch {
 	case g.onlyFiles:
 		return "files = " + name + "\ncompress = true\n# fallback = \"index.html\" # for a single-page application\n"
 	case g.wsgi:
-		return "service = " + name + "\n" + uploads + "buffer_requests = \"10MiB\" # under WSGI, a body without a length can arrive empty\n"
+		return "service = " + name + "\n" + uploads + "buffer_requests = \"10MiB\" # under WSGI, a request body without a Content-Length can arrive empty\n"
 	}
 	return "service = " + name + "\n" + uploads
 }
 
 func (g Guess) packaged(typ string) string {
-	return fmt.Sprintf("type = %q\npackage = %q # without what .isonomiaignore names\n", typ, relative(g.PackageDir()))
+	return fmt.Sprintf("type = %q\npackage = %q # the files that .isonomiaignore lists are left out\n", typ, relative(g.PackageDir()))
 }
 
 // program returns the body of a service that runs the command. more are further attributes.
 func (g Guess) program(typ, more string) string {
 	body := g.packaged(typ)
 	if g.requires != "" {
-		body += fmt.Sprintf("requires = [%q] # only nodes that have it run the service\n", g.requires)
+		body += fmt.Sprintf("requires = [%q] # the service runs only on nodes that have this program\n", g.requires)
 	}
 	return body + g.dependsOn() + more + "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
 }
@@ -145,11 +145,11 @@ func (g Guess) companions() (text string) {
 	}
 	for _, worker := range g.workers {
 		name := taken.take(worker.name)
-		add("A line of the Procfile.", name, types.Process, worker.command, "")
+		add("This service comes from a line of the Procfile.", name, types.Process, worker.command, "")
 		users = append(users, literal(name))
 	}
 	if g.migrate != "" {
-		add("It runs before each new version. If it fails, the old version stays.", taken.take("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
+		add("This job runs before each new version starts. If the job fails, the old version keeps running.", taken.take("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
 	}
 	if g.opts.Database {
 		text += fmt.Sprintf(database, g.databaseName(), taken.take("postgres"), g.opts.Replicas)
@@ -166,7 +166,7 @@ func (g Guess) dependsOn() string {
 
 func (g Guess) exposure() string {
 	if g.opts.Host != "" {
-		return "expose = \"cluster\" # visitors come through the ingress\n"
+		return "expose = \"cluster\" # outside clients connect through the ingress\n"
 	}
 	return "expose = \"public\"\n"
 }
@@ -175,7 +175,7 @@ func (g Guess) sharedPort() string {
 	if g.opts.Host != "" {
 		return g.exposure()
 	}
-	return g.exposure() + "assign = \"shared\" # every node answers on one number; isonomia ports shows it\n"
+	return g.exposure() + "assign = \"shared\" # every node accepts connections on the same port; isonomia ports shows the number\n"
 }
 
 func (g Guess) lacksCheck() bool {
@@ -184,7 +184,7 @@ func (g Guess) lacksCheck() bool {
 
 // healthBlock writes no check of the port alone: that is the default, and a block would end the comparison of published versions.
 func (g Guess) healthBlock() string {
-	const why = "# A new version gets visitors only once this path answers, with a status below 400.\n"
+	const why = "# A new version gets requests only after this path answers with a status below 400.\n"
 	switch {
 	case g.lacksCheck():
 		return why + "# health { http = \"/\" }\n"
@@ -232,7 +232,7 @@ func (g Guess) buildBlock() string {
 	if g.build == nil {
 		return ""
 	}
-	text := "# It runs on a node, in a copy of the source. The directory $out becomes the package.\nbuild {\n" +
+	text := "# The build runs on a node, in a copy of the source. The directory $out becomes the package.\nbuild {\n" +
 		"command = " + inShell(strings.Join(g.build, " && ")) + "\n"
 	if g.network {
 		text += "network = true # to download dependencies\n"
@@ -245,11 +245,11 @@ func (g Guess) portBlock() string {
 	case g.noPort:
 		return ""
 	case g.fixedPort != 0:
-		return fmt.Sprintf("# Once the program reads $PORT, remove listen: then updates do not interrupt it.\n"+
+		return fmt.Sprintf("# Once the program reads $PORT, remove listen, so that updates do not interrupt the service.\n"+
 			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", g.exposure(), g.fixedPort)
 	case g.Listening() != "":
 		return "# For a program with a fixed port, write assign = NUMBER and listen = \"service\".\n" +
-			"# For one without a port, remove this block and PORT.\nport \"http\" {\n" + g.sharedPort() + "}\n"
+			"# For a program without a port, remove this block and PORT.\nport \"http\" {\n" + g.sharedPort() + "}\n"
 	}
 	return "port \"http\" {\n" + g.sharedPort() + "}\n"
 }
@@ -261,14 +261,14 @@ func (g Guess) runBlock() string {
 		env = append(env, "PORT = self.port.http")
 	}
 	if !g.noPort && g.settings != "" {
-		env = append(env, `WEB_CONCURRENCY = "3" # processes; each answers one request at a time`)
+		env = append(env, `WEB_CONCURRENCY = "3" # the number of worker processes; each answers one request at a time`)
 	}
 	for _, variable := range []string{"$HOST", "$LISTEN"} {
 		if !g.noPort && strings.Contains(command, variable) {
 			env = append(env, variable[1:]+" = "+fromModel[variable])
 		}
 	}
-	text := "# The package is read-only. Data belong in $STATE_DIRECTORY, and need state {} to be backed up.\nrun {\ncommand = " + command + "\n"
+	text := "# The package is read-only. Keep data in $STATE_DIRECTORY, and add state {} to have it backed up.\nrun {\ncommand = " + command + "\n"
 	if object := g.env(env...); object != "" {
 		text += "env = " + object + "\n"
 	}

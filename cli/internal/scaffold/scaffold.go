@@ -83,26 +83,26 @@ func Detect(files fs.FS, dirName string, opts Options) Guess {
 	g := p.guess()
 	g.Service, g.opts, g.health = p.name, opts, cmp.Or(opts.Health, g.health)
 	if g.Kind != Dockerfile && p.dockerfile() != nil {
-		g.note("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this with --dockerfile.")
+		g.note("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this command with --dockerfile.")
 	}
 	for _, file := range p.find("*compose*.yaml", "*compose*.yml") {
-		g.note("The model has nothing of " + file + ". To run that instead, deploy the file by its name.")
+		g.note("The model does not use " + file + ". To run that Compose file instead, deploy the file by its name.")
 	}
 	if p.has(".env") && g.PackageDir() != "" {
-		g.note(".env stays here. Put its settings into env, and its passwords into secrets: isonomia secret --help")
+		g.note(".env stays on this computer. Put its settings into env in the model, and its passwords into secrets: see isonomia secret --help")
 	}
 	if g.lacksCheck() {
-		g.note("No path was found that must answer, so an open port counts as healthy. Name one in the model's health block.")
+		g.note("No HTTP path for a health check was found, so the service is treated as healthy when its port is open. Add a path in the model's health block.")
 	}
 	if opts.Host != "" {
-		g.note("Point the DNS records of " + opts.Host + " at the nodes, and open ports 80 and 443 there.")
+		g.note("Point the DNS records of " + opts.Host + " at the nodes, and open ports 80 and 443 on the nodes.")
 	}
 	if opts.Database {
 		g.Packages = append(g.Packages, ospackage.PostgreSQL)
-		g.note("The program gets its database in $DATABASE_URL.")
+		g.note("The program gets the URL of its database in $DATABASE_URL.")
 	}
 	if opts.Database && g.migrate == "" {
-		g.note("No migration was found. To add one, see docs/models/MIGRATIONS.md.")
+		g.note("No database migration was found. To add one, see docs/models/MIGRATIONS.md.")
 	}
 	return *g
 }
@@ -121,7 +121,7 @@ func (p project) guess() *Guess {
 			return g
 		}
 	}
-	return &Guess{Kind: Example, Found: "no program to start, so the model is an example that greets over HTTP"}
+	return &Guess{Kind: Example, Found: "no program to start, so the model is an example that answers HTTP requests with a greeting"}
 }
 
 // Check returns an error if the options do not suit the project.
@@ -130,9 +130,9 @@ func (g Guess) Check() error {
 	case g.opts.Dockerfile && g.Kind != Dockerfile:
 		return errors.New("the project has no Dockerfile")
 	case g.noPort && g.opts.Host+g.opts.Health != "":
-		return errors.New("the Procfile has no line web, so nothing answers requests")
+		return errors.New("the Procfile has no web process, so nothing answers requests")
 	case g.Kind == Example && (g.opts.Database || g.opts.Health != ""):
-		return errors.New("this directory has no program to give a database or a health check")
+		return errors.New("this directory has no program that could use a database or have a health check")
 	case g.Kind == Static && g.opts.Database:
 		return errors.New("a static site cannot use a database")
 	case g.opts == Options{}:

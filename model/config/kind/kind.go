@@ -6,9 +6,9 @@ import "github.com/zclconf/go-cty/cty"
 // StringHint says how to make a string of a list or a map.
 func StringHint(v cty.Value) string {
 	if IsList(v) {
-		return `Make one string of it, as join(",", ...) does.`
+		return `Convert the list to one string, for example with join(",", ...).`
 	}
-	return `Take one of its attributes, or make a string of it, as jsonencode(...) does.`
+	return `Use one attribute of the object, or convert the object to a string, for example with jsonencode(...).`
 }
 
 // Of returns the name of a value's type as users of the language know it.
@@ -28,7 +28,7 @@ func Of(v cty.Value) string {
 	case t.IsObjectType() || t.IsMapType():
 		return "a map"
 	}
-	return "a value not known yet"
+	return "a value that is not known yet"
 }
 
 // IsList reports whether a value is a list, a tuple or a set.

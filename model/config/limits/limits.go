@@ -51,7 +51,7 @@ func Text(text []byte, file string, start hcl.Pos) *Excess {
 }
 
 func tooDeep(at hcl.Range) *Excess {
-	return excess(at, "Split it up, or write it more simply.", "the nesting is too deep here: more than %d levels", maxDepth)
+	return excess(at, "Split the expression into several parts, or write it more simply.", "the nesting is too deep here: more than %d levels", maxDepth)
 }
 
 // Tokens refuses deep nesting, and numbers with enormous exponents.
@@ -89,7 +89,7 @@ func Tokens(tokens hclsyntax.Tokens) *Excess {
 			}
 		case hclsyntax.TokenQuotedLit, hclsyntax.TokenStringLit:
 			if top.pieces, top.bytes = top.pieces+1, top.bytes+len(t.Bytes); int64(top.pieces)*int64(top.bytes) > maxLineBytes {
-				return excess(t.Range, "Read it with file(), or put it into a package.", "the string is too long here: its lines times its bytes are more than %d", int64(maxLineBytes))
+				return excess(t.Range, "Read the long string from a file with file(), or put it into a package.", "the string is too long here: its number of lines multiplied by its number of bytes is more than %d", int64(maxLineBytes))
 			}
 		case hclsyntax.TokenEOF:
 		default:
@@ -99,7 +99,7 @@ func Tokens(tokens hclsyntax.Tokens) *Excess {
 			return tooDeep(t.Range)
 		}
 		if sum > maxOperators {
-			return excess(t.Range, "Split it up, or write it more simply.", "the expression is too long here: more than %d operators", maxOperators)
+			return excess(t.Range, "Split the expression into several parts, or write it more simply.", "the expression is too long here: more than %d operators", maxOperators)
 		}
 	}
 	return nil
@@ -110,7 +110,7 @@ func checkNumber(text string, at hcl.Range) *Excess {
 	if len(text) <= maxNumber && len(strings.TrimLeft(exponent, "+-")) <= 2 {
 		return nil
 	}
-	return excess(at, "Write a number that a program would understand.", "the number is too long: more than %d characters, or an exponent above 99", maxNumber)
+	return excess(at, "Write a number of ordinary size, with fewer digits or a smaller exponent.", "the number is too long: more than %d characters, or an exponent above 99", maxNumber)
 }
 
 // JSON does for the JSON form what Tokens does for the native one. Templates in its strings are checked
@@ -173,9 +173,9 @@ func Expression(expr hclsyntax.Expression) *Excess {
 		return nil
 	}
 	if c.trouble != "" {
-		return excess(expr.Range(), "Write it more simply.", "%s", c.trouble)
+		return excess(expr.Range(), "Write the expression more simply.", "%s", c.trouble)
 	}
-	return excess(expr.Range(), "Loop over less, or leave the work to the program.", "the expression could produce more than %d MB", maxResult>>20)
+	return excess(expr.Range(), "Loop over fewer elements, or let the service's program compute the value.", "the expression could produce more than %d MB", maxResult>>20)
 }
 
 // coster finds an upper bound of the bytes that evaluating an expression produces; each value counts at least one. The
@@ -314,7 +314,7 @@ func (c *coster) splat(e *hclsyntax.SplatExpr, in *locals) int {
 
 func (c *coster) repeat(coll, width int, body func(size int) int) int {
 	if c.loops++; c.loops > maxLoops {
-		c.trouble = fmt.Sprintf("more than %d loops inside each other", maxLoops)
+		c.trouble = fmt.Sprintf("more than %d loops are nested inside each other", maxLoops)
 		return 1
 	}
 	once, constant := body(coll), body(0)
@@ -363,7 +363,7 @@ func (c *coster) call(e *hclsyntax.FunctionCallExpr, in *locals) int {
 func (c *coster) format(e *hclsyntax.FunctionCallExpr, sum int) int {
 	text, ok := literalText(e)
 	if !ok {
-		c.trouble = "the first argument of format must be a plain string"
+		c.trouble = "the first argument of format() must be a literal string"
 		return 1
 	}
 	total, digits := 0, 0

@@ -126,7 +126,7 @@ func checkSize(text []byte, name string) *limits.Excess {
 	if len(text) <= maxText {
 		return nil
 	}
-	return &limits.Excess{At: startOf(name), Hint: "Put data and programs into packages.",
+	return &limits.Excess{At: startOf(name), Hint: "Put data and programs into packages instead of the model's files.",
 		Summary: fmt.Sprintf("the text has %d bytes; the limit is %d", len(text), maxText)}
 }
 

@@ -44,7 +44,7 @@ func (b *Budget) SpendOn(v cty.Value) error { return b.run(func(m *meter) { m.we
 // Err returns an error once the budget is used up.
 func (b *Budget) Err() error {
 	if b.spent > maxTotalSteps && !b.Unlimited {
-		return exceeded("the expressions of the model take more than %d steps together", maxTotalSteps)
+		return exceeded("evaluating the model's expressions takes more than %d steps in total", maxTotalSteps)
 	}
 	return nil
 }
