@@ -230,7 +230,7 @@ func TestFormsOfImages(t *testing.T) {
 		}
 	}
 	other := layered{config: []byte(`{"os":"linux","architecture":"arm64"}`), system: "linux/amd64"}
-	if _, err := other.unpack(t.TempDir()); err == nil || !strings.Contains(err.Error(), "it is for linux/arm64") {
+	if _, err := other.unpack(t.TempDir()); err == nil || !strings.Contains(err.Error(), "the image is for linux/arm64") {
 		t.Errorf("an image for another system: %v", err)
 	}
 	blobs, _ := filepath.Glob(filepath.Join(written, "blobs/sha256/*"))

@@ -50,8 +50,8 @@ func TestGeneratorsThatFail(t *testing.T) {
 	}{
 		{"echo no cloud here >&2; exit 3", time.Minute, "exit status 3: no cloud here"},
 		{"head -c 2000000 /dev/zero", time.Minute, "prints more than"},
-		{"sleep 600", 300 * time.Millisecond, "has not ended within"},
-		{"sleep 600 & exec sleep 600", 300 * time.Millisecond, "has not ended within"},
+		{"sleep 600", 300 * time.Millisecond, "did not finish within"},
+		{"sleep 600 & exec sleep 600", 300 * time.Millisecond, "did not finish within"},
 	} {
 		began := time.Now()
 		_, err := runGenerator(t.Context(), script(t, tc.body), tc.deadline)

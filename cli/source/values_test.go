@@ -41,7 +41,7 @@ func TestValues(t *testing.T) {
 	if got := string(src.Files[config.GivenFile]); !strings.Contains(got, `"environment":{"b":"two"},"arguments":[{"file":"prod.vars.hcl"},{"name":"c","value":"5"}`) {
 		t.Errorf("given is %s", got)
 	}
-	if _, err := read(config.Argument{File: filepath.Join(other, "values.hcl")}); err == nil || !strings.Contains(err.Error(), "ends in .vars.hcl") {
+	if _, err := read(config.Argument{File: filepath.Join(other, "values.hcl")}); err == nil || !strings.Contains(err.Error(), "must end in .vars.hcl") {
 		t.Errorf("a file that could be a part of the model: %v", err)
 	}
 }

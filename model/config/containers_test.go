@@ -38,11 +38,11 @@ func TestContainers(t *testing.T) {
 		t.Errorf("it is in %q, depends on %v, and has the directory %q and port %q: %v", s.Container, s.DependsOn, dir, port, diags)
 	}
 	for text, want := range map[string]string{
-		host("a") + host("b") + strings.Replace(db, "%", "", 1):                                            `does not say where`,
+		host("a") + host("b") + strings.Replace(db, "%", "", 1):                                            `does not say which to use`,
 		host("a") + strings.Replace(db, "%", ` container = "b"`, 1):                                        `no service "b" provides a container`,
-		host("a") + strings.Replace(db, "%", ` depends_on = { container = "a" }`, 1):                       `is the service that provides its container`,
+		host("a") + strings.Replace(db, "%", ` depends_on = { container = "a" }`, 1):                       `is reserved for the service that provides its container`,
 		strings.Replace(host("a"), "postgresqlPort", "port", 1):                                            `has no setting "port"`,
-		strings.Replace(host("a"), "postgresql-database", "process", 1):                                    `is no type of service that runs in a container`,
+		strings.Replace(host("a"), "postgresql-database", "process", 1):                                    `is not a type of service that runs in a container`,
 		strings.Replace(host("a"), "self.port.main", "self.port.sql", 1) + strings.Replace(db, "%", "", 1): `has no port "sql"`,
 	} {
 		if _, diags := parse(text); !strings.Contains(diags.Error(), want) {

@@ -89,15 +89,15 @@ func TestEvalErrors(t *testing.T) {
 		`dep.db.port.sq`:           `a.hcl:1:1: service "postgres" has no port "sq" | Did you mean "sql"?`,
 		`dep.dbb.host`:             `a.hcl:1:1: service "web" has no dependency "dbb" | Did you mean "db"?`,
 		`dep.postgres.host`:        `a.hcl:1:1: service "web" has no dependency "postgres" | Service "postgres" is dep.db here.`,
-		`dep.none.host`:            `a.hcl:1:1: dependency "none" has no instance | Look at where it is placed, or ask for dep.none.all, which may be empty.`,
-		`node.zoen`:                `a.hcl:1:1: node "n1" has no attribute "zoen" | Did you mean "zone"? Or give it one: node "n1" { properties = { zoen = ... } }.`,
-		`secret.password`:          `a.hcl:1:1: secret "password" is not set | Set it: isonomia secret set password`,
+		`dep.none.host`:            `a.hcl:1:1: dependency "none" has no instance | Check why the dependency is placed on no node, or use dep.none.all, which may be empty.`,
+		`node.zoen`:                `a.hcl:1:1: node "n1" has no attribute "zoen" | Did you mean "zone"? Or give the node this attribute: node "n1" { properties = { zoen = ... } }.`,
+		`secret.password`:          `a.hcl:1:1: secret "password" is not set | Set the secret: isonomia secret set password`,
 		`["a", slef.host][1]`:      `a.hcl:1:7: unknown name "slef" | Did you mean "self"?`,
-		`[self.host]`:              `a.hcl:1:1: a list where a string is needed | Make one string of it, as join(",", ...) does.`,
-		`null`:                     `a.hcl:1:1: null where a string is needed | Give it a value, or leave it out.`,
+		`[self.host]`:              `a.hcl:1:1: found a list where a string is needed | Convert the list to one string, for example with join(",", ...).`,
+		`null`:                     `a.hcl:1:1: found null where a string is needed | Write a value other than null, or leave the setting out.`,
 		`jion(",", ["a"])`:         `a.hcl:1:1: there is no function "jion" | Did you mean "join"?`,
-		`dep.db.all[5].host`:       `a.hcl:1:11: invalid index | Use an element that it has.`,
-		`tonumber("1e2000000000")`: `a.hcl:1:1: the number is too large or too small | Write a number that a program would understand.`,
+		`dep.db.all[5].host`:       `a.hcl:1:11: invalid index | Use an index or key that exists in the list or map.`,
+		`tonumber("1e2000000000")`: `a.hcl:1:1: the number is too large or too small | Write a number of ordinary size, with fewer digits or a smaller exponent.`,
 	} {
 		_, diags := EvalString(parseExpr(t, text), scopeForTests())
 		if len(diags) != 1 {

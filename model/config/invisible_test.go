@@ -26,7 +26,7 @@ func TestSyntaxErrorsNameWhatIsInvisible(t *testing.T) {
 		{"a.hcl", "locals {\r\n a = <<E \r\nE\r\n}\r\n", "spaces after <<E"},
 		{"a.hcl", "locals {\n\u00a0a = 1\n}\n", "U+00A0"},
 		{"a.hcl", "locals {}\n\ufefflocals {}\n", "byte order mark"},
-		{"a.inventory.json", "[\n{},]\n", "Print"},
+		{"a.inventory.json", "[\n{},]\n", "must be JSON of the form"},
 	} {
 		_, diags := ParseKnown(state.Source{Files: map[string][]byte{"b.hcl": nil, c.file: []byte(c.text)}})
 		if len(diags) != 1 || diags[0].Subject.Line != 2 || !strings.Contains(diags[0].Hint, c.hint) {

@@ -113,7 +113,7 @@ func TestIngressErrors(t *testing.T) {
 	const cloudflare, update = "provider = \"cloudflare\"\ntoken = secret.t\n", "provider = \"rfc2136\"\nkey_name = \"k\"\nkey = secret.k\n"
 	for text, want := range map[string]string{
 		host("https://a.org"): "a scheme", host("a.org:443"): "a port", host("a.*.org"): "first label", host("a..org"): "labels",
-		host("a b.org"): "labels", host("-a.org"): "labels", host("*."): "first label", host("shop"): "has no host", host("10.0.0.1"): "needs a name",
+		host("a b.org"): "labels", host("-a.org"): "labels", host("*."): "first label", host("shop"): "has no host", host("10.0.0.1"): "needs a DNS name",
 		host("a.org") + host("A.ORG."):                "in two ingresses",
 		body(""):                                      "leads nowhere",
 		body(`service = "apo"`):                       "no service",
@@ -121,12 +121,12 @@ func TestIngressErrors(t *testing.T) {
 		body(`weights = { api = 0.5 }`):               "weight cannot",
 		body(`redirect = "example.org"`):              "cannot redirect",
 		body(`redirect = "//example.org"`):            "cannot redirect",
-		body(`redirect = "https://a.org/x"`):          "for ever",
-		with(`path "/a" { redirect = "/a/b" }`):       "for ever",
-		with(`redirect = "https://b.org"`):            "means nothing",
+		body(`redirect = "https://a.org/x"`):          "endless loop",
+		with(`path "/a" { redirect = "/a/b" }`):       "endless loop",
+		with(`redirect = "https://b.org"`):            "has no effect",
 		with(`port = "http"`):                         "no TCP port",
 		with(`allow = []`):                            "is empty",
-		with(`allow = ["10.0.0.0/33"]`):               "no network",
+		with(`allow = ["10.0.0.0/33"]`):               "nor a network",
 		with(`basic_auth = { ann = "hunter2" }`):      "must be a secret",
 		with(`basic_auth = { ann = "x${secret.a}" }`): "must be a secret",
 		with(`basic_auth = { "a:b" = secret.a }`):     "name of a user",
@@ -149,7 +149,7 @@ func TestIngressErrors(t *testing.T) {
 		body(`upstream = "http://me:hush@nas"`):                        "not the URL",
 		body(`upstream = "http://nas/x"`):                              "not the URL",
 		with(`upstream_verify = false`):                                "needs a server with HTTPS",
-		with(`forward_auth = ""`):                                      "names no server",
+		with(`forward_auth = ""`):                                      "must name a server",
 		with(`forward_auth = "api:80/"`):                               "no TCP port",
 		with(`forward_auth = "http://api/x"`):                          "is a service",
 		with(`forward_auth_headers = ["A"]`):                           "needs forward_auth",
@@ -159,8 +159,8 @@ func TestIngressErrors(t *testing.T) {
 		with(`request_headers = { host = "a/b" }`):                     "Host cannot",
 
 		body("upstream = \"https://nas\"\nprotocol = \"h2c\""):  "contradicts",
-		with("protocol = \"https\"\nupstream_ca = \"ca.pem\""):  "as PEM",
-		with("path \"/\" {\nexact = true\nredirect = \"/\"\n}"): "for ever",
+		with("protocol = \"https\"\nupstream_ca = \"ca.pem\""):  "in PEM format",
+		with("path \"/\" {\nexact = true\nredirect = \"/\"\n}"): "endless loop",
 
 		with(`floating_addresses = ["192.168.1.50/24"]`): "cannot be a floating address",
 		with(`floating_addresses = ["127.0.0.1"]`):       "cannot be a floating address",
@@ -169,11 +169,11 @@ func TestIngressErrors(t *testing.T) {
 		dns(`provider = "cloudflare"`):                  "lacks token",
 		dns("provider = \"cloudflare\"\ntoken = \"t\""): "must be a secret",
 		dns(cloudflare + `ttl = "5s"`):                  "ttl cannot be",
-		dns(cloudflare + `server = "ns"`):               "takes no server",
+		dns(cloudflare + `server = "ns"`):               "takes no attribute server",
 		dns(cloudflare + "}\ndns {"):                    "two dns blocks",
 		dns(update + `server = "https://ns.a.org"`):     "cannot be a name server",
 		dns(update + `server = "ns.a.org:0"`):           "cannot be a name server",
-		"ingress \"10.0.0.1\" {\nservice = \"api\"\ntls = \"off\"\ndns {\n" + cloudflare + "}\n}": "no name in a DNS zone",
+		"ingress \"10.0.0.1\" {\nservice = \"api\"\ntls = \"off\"\ndns {\n" + cloudflare + "}\n}": "not a name in a DNS zone",
 	} {
 		_, diags := parseIngress("i.hcl", text)
 		if len(diags) != 1 || !strings.Contains(diags[0].Summary, want) || diags[0].Hint == "" || diags[0].Subject.File != "i.hcl" {

@@ -37,13 +37,13 @@ func TestBadNetworkAttributes(t *testing.T) {
 		`port "a" { allow = ["10.0.0.0/8"] }`:            "cannot be the name of a system",
 		`aliases = ["x"]`:                                "has no port",
 		`aliases = [` + strings.Repeat(`"x",`, 65) + `]`: "the limit is 64",
-		alias("cache"):                                   "a service has that name",
+		alias("cache"):                                   "a service already has that name",
 		alias("kv"):                                      `alias of "cache" already`,
 		alias("n1.cache"):                                "belong to the instances",
 		alias("db.shop.internal"):                        "reserved",
 		alias("localhost"):                               "reserved",
-		alias("10.0.0.1"):                                "no host name",
-		alias(`a\nb`):                                    "no host name",
+		alias("10.0.0.1"):                                "not a valid host name",
+		alias(`a\nb`):                                    "not a valid host name",
 	} {
 		_, diags := config.ParseKnown(modeltest.Source(other + modeltest.Service("db", body)))
 		var said string

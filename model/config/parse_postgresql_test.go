@@ -32,7 +32,7 @@ func TestRefusalsOfPostgreSQLServers(t *testing.T) {
 		{"pg", `strict = true`, "Add replicas"},
 		{"pg", `version = 15.2`, "whole number"},
 		{"pg", `package = "./sql"`, "SQL files"},
-		{"db", `replicas = 1`, "in its server"},
+		{"db", `replicas = 1`, "to the database's server"},
 		{"db", `state { managed = false }`, "always managed"},
 		{"db", `settings = { postgresqlPort = 1 }`, "decides"},
 		{"web", `replicas = 2`, "Write instances"},

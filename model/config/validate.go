@@ -438,7 +438,7 @@ func tellCycle(rep *Reporter, cycle []edge) {
 	if len(cycle) > most {
 		path = append(path, fmt.Sprintf("... (%d more)", len(cycle)-most-1), path[0])
 	}
-	d.Summary = "services wait for each other in a dependency cycle: " + strings.Join(path, " -> ")
+	d.Summary = "services wait for each other: " + strings.Join(path, " -> ")
 	rep.add(d)
 }
 

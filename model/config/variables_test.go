@@ -46,7 +46,7 @@ service "web" {
 		{Given{Arguments: []Argument{{Name: "count", Value: "3"}, {Name: "count", Value: "4"}}}, "4"},
 		{Given{Arguments: []Argument{{Name: "count", Value: "many"}}}, `variable "count" cannot have this value: a number is required`},
 		{Given{Arguments: []Argument{{Name: "cuont", Value: "1"}}}, `the model has no variable "cuont"`},
-		{Given{Arguments: []Argument{{Name: "system", Value: "prod"}}}, "--var cannot name the system"},
+		{Given{Arguments: []Argument{{Name: "system", Value: "prod"}}}, "--var cannot set the name of the system"},
 		{Given{Environment: map[string]string{"zones": "a, b"}}, "the value that $ISONOMIA_VAR_zones gives to variable \"zones\" cannot be read"},
 		{Given{Environment: map[string]string{"zones": `["a", self.host]`}}, "cannot be read"},
 		{Given{Environment: map[string]string{"zones": strings.Repeat("[", 1000)}}, "cannot be read"},
@@ -157,7 +157,7 @@ service "web" {
 		t.Errorf("got %q, %v", files, diags)
 	}
 	delete(src.Files, "prod.conf")
-	if _, diags = Parse(src, testKnown()); !strings.Contains(diags.Error(), `the file "prod.conf" did not come with the model`) {
+	if _, diags = Parse(src, testKnown()); !strings.Contains(diags.Error(), `the file "prod.conf" was not sent with the model`) {
 		t.Errorf("got %v", diags)
 	}
 }

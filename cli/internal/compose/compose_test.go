@@ -164,7 +164,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		web + "    ports: [1000-1300]":                            "compose.yaml:4 error more than 256",
 		web + "    user: a: b":                                    "compose.yaml:4 error mapping values",
 		web + "    depends_on:\n    - db":                         "compose.yaml:5 error undefined service",
-		web + "    volumes:\n    - vol:/v":                        "compose.yaml:5 error Declare it",
+		web + "    volumes:\n    - vol:/v":                        "compose.yaml:5 error Add the missing declaration",
 		web + "    volumes:\n    - /a\n    - /run/docker.sock:/s": "compose.yaml:6 error no Docker",
 		web + "    volumes: ['./conf:/c']":                        "compose.yaml:4 warning do not arrive",
 		web + "    volumes: ['./none:/c:ro']":                     "compose.yaml:4 error does not exist",

@@ -86,7 +86,7 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 		case max(len(p.docs.all), len(p.Source.Files)) > maxDocuments:
 			p.add(config.SeverityError, rangeOf(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
 		case expandedSize(&doc, map[*yaml.Node]int{}) > maxExpanded:
-			p.add(config.SeverityError, rangeOf(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("the file is larger than %d MiB once its YAML aliases are expanded", maxExpanded>>20))
+			p.add(config.SeverityError, rangeOf(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("with its YAML aliases, the file expands to more than %d MiB", maxExpanded>>20))
 		case len(doc.Content) > 0:
 			p.readNamed(document{file, doc.Content[0]}, dir, env)
 		}

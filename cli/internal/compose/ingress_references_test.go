@@ -24,7 +24,7 @@ func TestIngressOptions(t *testing.T) {
 		`buffer_uploads = true`, `max_requests = 4`,
 		`{ files = "files-public" fallback = "index.html" forward_auth = "off" }`, `{ upstream = "https://nas.test" upstream_ca = "-----BEGIN`)
 	for option, want := range map[string]string{
-		"files: .": "whole project", "files: media": "no directory", "port: 80, forward_auth: web/verify": "which port", "port: 80, forward_auth: '${UNSET:-}'": "names no server",
+		"files: .": "whole project", "files: media": "not a directory", "port: 80, forward_auth: web/verify": "which port", "port: 80, forward_auth: '${UNSET:-}'": "must name a server",
 	} {
 		m := load(t, web+"    x-isonomia: {ingress: {host: a.test, "+option+"}}", nil).Translate(nil)
 		if !m.Diagnostics.HasErrors() || !strings.Contains(fmt.Sprint(m.Diagnostics), want) {

@@ -13,7 +13,7 @@ func TestTraefiksLabelsBecomeAnIngress(t *testing.T) {
 		"Host(`a.test`) || Host(`b.test`)": 2, "Host(`a.test`,`b.test`)": 2, "Host(`a.test`) && PathPrefix(`/api`)": 1,
 		"Host(`a.test`) && !PathPrefix(`/admin`)": 0, "Host(`a.test`) && ClientIP(`10.0.0.0/8`)": 0,
 	} {
-		_, advice, _ := strings.Cut(load(t, fmt.Sprintf(labels, rule), nil).Translate(nil).Diagnostics[0].Hint, "Traefik's, write ")
+		_, advice, _ := strings.Cut(load(t, fmt.Sprintf(labels, rule), nil).Translate(nil).Diagnostics[0].Hint, "Traefik's labels, write ")
 		advice, _, warns := strings.Cut(advice, " That leaves out the middlewares auth")
 		c := newSite(t)
 		p := c.run(web + "    " + advice)

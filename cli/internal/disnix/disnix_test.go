@@ -77,8 +77,8 @@ func TestConvert(t *testing.T) {
 		`container "mysql-database" { settings = { mysqlPort = "3307" } }`, `container = "postgres"`, `provides_container "postgresql-database"`,
 		`["/bin/postgres", "-D", "a b"] env = { A = "b c" D = "e" }`, `debug = "1" hosts = "a b" module = "tomcat-webapplication"`,
 		`files/www" settings = { stateDirs = "app/uploads" }`, `"Zürich $${x} %%{if}"`,
-		"the name webapp was taken", "was the target Test_1", "not only on those on test-1", "setting timeout", "container idle", "property apiToken",
-		"Test_1/properties/disks: it is", "g/novelty: it is", "package: initialize", "package: ExecStartPre", "the port of gone")
+		"the name webapp was already in use", "was the target Test_1", "not only on those on test-1", "setting timeout", "container idle", "property apiToken",
+		"Test_1/properties/disks: this element is", "g/novelty: this element is", "package: initialize", "package: ExecStartPre", "the port of gone")
 }
 
 func TestConvertWithoutPackages(t *testing.T) {
@@ -96,11 +96,11 @@ func TestBadManifests(t *testing.T) {
 		"not a manifest":          "{ services = {}; }",
 		"unexpected EOF":          manifest[:len(manifest)/2],
 		"only version 2":          with(` version="2"`, ""),
-		"inside each other":       strings.Repeat("<a>", 100),
+		"nested more than":        strings.Repeat("<a>", 100),
 		`there is no service "x"`: with("<service>a<", "<service>x<"),
 		`there is no target "x"`:  with("<target>test2", "<target>x"),
 		"services/a: the <pkg>":   with("-staffDB", "-x/../../../etc"),
-		"is there twice":          with(`name="b"`, `name="a"`),
+		"appears twice":           with(`name="b"`, `name="a"`),
 	} {
 		if _, err := Convert([]byte(text), nix.Store{Root: t.TempDir()}, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

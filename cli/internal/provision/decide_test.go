@@ -64,13 +64,13 @@ func TestAddSteps(t *testing.T) {
 func TestUpgradeSteps(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Facts){
-		"install, restart":  func(*Facts) {},
-		"restart":           func(f *Facts) { f.Installed = newer },
-		"nothing to do":     func(f *Facts) { f.Offered = older },
-		"downgrade":         func(f *Facts) { f.Offered, f.Running = older, newer },
-		"stop its services": func(f *Facts) { f.StopsServices = true },
-		"as the unit":       func(f *Facts) { f.ByHand = true },
-		"not a node":        func(f *Facts) { f.Cluster = "" },
+		"install, restart":         func(*Facts) {},
+		"restart":                  func(f *Facts) { f.Installed = newer },
+		"nothing to do":            func(f *Facts) { f.Offered = older },
+		"downgrade":                func(f *Facts) { f.Offered, f.Running = older, newer },
+		"stop the node's services": func(f *Facts) { f.StopsServices = true },
+		"as the systemd unit":      func(f *Facts) { f.ByHand = true },
+		"not a node":               func(f *Facts) { f.Cluster = "" },
 	} {
 		steps, err := upgradeSteps(runningNode(change), cluster{id: "c"}, false)
 		wantSteps(t, steps, err, want)

@@ -12,12 +12,12 @@ import (
 
 func TestParseTargets(t *testing.T) {
 	t.Parallel()
-	for arg, want := range map[string]string{"a": "", "n=u@::1": "", "ssh://u@a:22": "", "u@a:22": "no port", "": "not USER", "u@": "not USER", "n=-v": "not USER", "a,b": "not USER", "N=a": "name"} {
+	for arg, want := range map[string]string{"a": "", "n=u@::1": "", "ssh://u@a:22": "", "u@a:22": "does not accept a port", "": "not USER", "u@": "not USER", "n=-v": "not USER", "a,b": "not USER", "N=a": "name"} {
 		_, err := ParseTargets([]string{arg}, nil, nil)
 		wantError(t, err, want)
 	}
 	_, err := ParseTargets([]string{"a"}, nil, map[string]string{"b": "10.0.0.1"})
-	wantError(t, err, "one of the machines")
+	wantError(t, err, "one of the given machines")
 }
 
 func FuzzInput(f *testing.F) {

@@ -26,12 +26,12 @@ func TestPlanRemoval(t *testing.T) {
 		{asItIs, []api.Member{self, member("b", "alive", "worker")}, "last manager"},
 		{asItIs, []api.Member{member("a", "failed", "voter"), other}, "cannot hand over"},
 		{asItIs, []api.Member{member("a", "removed", "voter"), other}, plain},
-		{asItIs, []api.Member{other}, "do not reach"},
-		{asItIs, nil, "do not reach"},
-		{func(f *Facts) { f.Runs = false }, nil, "do not reach"},
+		{asItIs, []api.Member{other}, "cannot reach"},
+		{asItIs, nil, "cannot reach"},
+		{func(f *Facts) { f.Runs = false }, nil, "cannot reach"},
 		{func(f *Facts) { f.Runs, f.Enabled = false, false }, nil, plain},
 		{func(f *Facts) { f.Name = "c" }, []api.Member{self}, "node c, not a"},
-		{func(f *Facts) { f.Maintains = false }, []api.Member{self, other}, "cannot do that"},
+		{func(f *Facts) { f.Maintains = false }, []api.Member{self, other}, "does not support this command"},
 		{func(f *Facts) { f.KeepData = "why" }, []api.Member{self, other}, "not deleted: why"},
 	} {
 		m := &machine{Target: Target{Name: "a"}, facts: Facts{Name: "a", NodeID: "a", Cluster: "c", Runs: true, Enabled: true, Maintains: true}}
