@@ -14,7 +14,7 @@ const (
 	maxCallsDone     = 1024
 )
 
-var errBusy = errors.New("too many proposals under way")
+var errBusy = errors.New("too many changes to the cluster state are in progress")
 
 // calls holds the proposals in flight on this node and the most recently finished ones. A retry of one of them gets the
 // same outcome, so a leader writes each request only once.

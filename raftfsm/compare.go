@@ -167,7 +167,7 @@ func (c *comparison) arbitrate(ctx context.Context, s *state.State) error {
 			return &DivergedError{Index: s.Index, Server: has[sum]}
 		}
 	}
-	c.n.log.Error("raft servers have different States", "at", s.Index, "voters", voters, "agree with this one", count[own])
+	c.n.log.Error("raft servers disagree about the cluster state", "at", s.Index, "voters", voters, "agree with this one", count[own])
 	return nil
 }
 
@@ -176,7 +176,7 @@ func (c *comparison) arbitrate(ctx context.Context, s *state.State) error {
 func (c *comparison) diverge(err error) {
 	if c.n.isServer() {
 		if werr := markDiverged(c.n.cfg.Dir, err); werr != nil {
-			c.n.log.Error("the fact that State diverged could not be stored: a restart would go on from the wrong State", "error", werr)
+			c.n.log.Error("could not record that this node's cluster state has diverged: after a restart, the node would continue from the wrong state", "error", werr)
 		}
 	}
 	c.n.machine.fail(err)
@@ -204,11 +204,11 @@ func (c *comparison) askSum(ctx context.Context, id string, s *state.State) (sum
 		r, err := decodeRefusal(body)
 		return sum, errors.Join(err, r)
 	case k != frameCheck:
-		return sum, fmt.Errorf("a frame of kind %d instead of a digest", k)
+		return sum, fmt.Errorf("expected a digest of the cluster state, but received a frame of kind %d", k)
 	}
 	got, err := decodeCheck(body)
 	if err == nil && got.index != s.Index {
-		err = fmt.Errorf("a digest of %d instead of %d", got.index, s.Index)
+		err = fmt.Errorf("received the digest of the cluster state at log index %d instead of %d", got.index, s.Index)
 	}
 	return got.digest, err
 }

@@ -203,7 +203,7 @@ func (e *epoch) readHello(r io.Reader) error {
 		return err
 	}
 	if b[0] != epochHello {
-		return fmt.Errorf("the raft server at the other end is of an older version: it does not say its epoch")
+		return fmt.Errorf("the raft server at the other end is of an older version: it does not report its cluster epoch")
 	}
 	return e.meet(binary.BigEndian.Uint64(b[1:]))
 }

@@ -117,7 +117,7 @@ func (fs *feeds) serveOne(ctx context.Context, c net.Conn) error {
 		return err
 	}
 	if p, ok := c.(interface{ PeerID() string }); ok && p.PeerID() != to.id {
-		return fmt.Errorf("node %s says that it is %s", p.PeerID(), to.id)
+		return fmt.Errorf("node %s claims to be node %s", p.PeerID(), to.id)
 	}
 	_ = c.SetReadDeadline(time.Time{})
 	f := &feed{n: fs.n, to: to, at: to.index, checked: to.index, conn: c, ctx: ctx, end: cancel, pings: make(chan struct{}, 1)}
@@ -330,7 +330,7 @@ func (f *feed) catchUp() error {
 	}
 }
 
-var errShort = errors.New("the log does not reach back that far")
+var errShort = errors.New("the raft log no longer contains the requested entries")
 
 // entries sends entries from the log, but only those that this process applied after the last installed checkpoint.
 // Older entries in the log may never have been committed, so the follower must have at least the State of that
@@ -372,7 +372,7 @@ func (f *feed) check(s *state.State) error {
 }
 
 func (f *feed) checkpoint(s *state.State) error {
-	f.n.log.Info("a follower gets a checkpoint", "node", f.to.id, "has", f.at, "gets", s.Index)
+	f.n.log.Info("sending a full checkpoint of the cluster state to a follower node", "node", f.to.id, "has", f.at, "gets", s.Index)
 	w := bufio.NewWriterSize(chunks{f.w}, chunkBytes)
 	err := codec.WriteState(w, s)
 	if err == nil {

@@ -60,7 +60,7 @@ func writeFrame(w io.Writer, k frameKind, parts ...[]byte) error {
 	head := binary.BigEndian.AppendUint32([]byte{byte(k)}, uint32(n))
 	for _, p := range append([][]byte{head}, parts...) {
 		if _, err := w.Write(p); err != nil {
-			return fmt.Errorf("write to a feed: %w", err)
+			return fmt.Errorf("write to the raft log stream: %w", err)
 		}
 	}
 	return nil
@@ -75,7 +75,7 @@ func readFrame(r *bufio.Reader, buf []byte) (k frameKind, body []byte, err error
 	k = frameKind(head[0])
 	n := int64(binary.BigEndian.Uint32(head[1:]))
 	if n > int64(frameLimit(k)) {
-		return 0, buf, fmt.Errorf("a frame of kind %d has %d bytes: the most is %d", k, n, frameLimit(k))
+		return 0, buf, fmt.Errorf("a frame of kind %d in the raft log stream has %d bytes: the limit is %d", k, n, frameLimit(k))
 	}
 	if int64(cap(buf)) < n {
 		buf = make([]byte, n) // at most 1 MiB
@@ -124,17 +124,17 @@ func (h hello) encode() []byte {
 func readHello(r io.Reader) (h hello, err error) {
 	var head [19]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return h, fmt.Errorf("read what a follower says: %w", codec.NoEOF(err))
+		return h, fmt.Errorf("read the handshake of a follower node: %w", codec.NoEOF(err))
 	}
 	if head[0] != feedVersion {
-		return h, fmt.Errorf("a follower speaks version %d", head[0])
+		return h, fmt.Errorf("a follower node uses the unsupported protocol version %d", head[0])
 	}
 	id := make([]byte, head[18])
 	if _, err := io.ReadFull(r, id); err != nil {
 		return h, fmt.Errorf("read a follower's id: %w", codec.NoEOF(err))
 	}
 	if len(id) == 0 {
-		return h, errors.New("a follower has no id")
+		return h, errors.New("a follower node sent no node id")
 	}
 	h = hello{id: string(id), epoch: binary.BigEndian.Uint64(head[2:]), index: binary.BigEndian.Uint64(head[10:]),
 		insist: head[1]&helloInsist != 0, compare: head[1]&helloCompare != 0}
@@ -175,9 +175,9 @@ const (
 )
 
 func (r reason) String() string {
-	names := [...]string{reasonNoServer: "it is no raft server", reasonFull: "it has enough followers",
-		reasonOutOfTouch: "it knows no leader", reasonBehind: "its State is older", reasonServer: "this node is a raft server",
-		reasonUnable: "it must be upgraded, or closes"}
+	names := [...]string{reasonNoServer: "the other node is not a raft server", reasonFull: "the raft server already has enough followers",
+		reasonOutOfTouch: "the raft server knows no leader", reasonBehind: "the raft server has an older cluster state than this node", reasonServer: "this node is a raft server",
+		reasonUnable: "the raft server must be upgraded, or is shutting down"}
 	if int(r) < len(names) && names[r] != "" {
 		return names[r]
 	}
@@ -195,15 +195,15 @@ func (r refusal) Error() string { return r.Reason.String() }
 
 func decodeNote[T any](b []byte, v *T, servers func(*T) []toldServer) error {
 	if err := codec.Replies.Unmarshal(b, v); err != nil {
-		return fmt.Errorf("decode a frame of a feed: %w", err)
+		return fmt.Errorf("decode a frame of the raft log stream: %w", err)
 	}
 	list := servers(v)
 	if len(list) > maxToldServers {
-		return fmt.Errorf("decode a frame of a feed: %d servers", len(list))
+		return fmt.Errorf("decode a frame of the raft log stream: too many servers (%d)", len(list))
 	}
 	for _, s := range list {
 		if s.ID == "" || len(s.ID) > maxIDBytes {
-			return fmt.Errorf("decode a frame of a feed: an id of %d bytes", len(s.ID))
+			return fmt.Errorf("decode a frame of the raft log stream: invalid server id of %d bytes", len(s.ID))
 		}
 	}
 	return nil
@@ -231,11 +231,11 @@ func (e feedEntry) head() []byte {
 
 func decodeFeedEntry(b []byte) (e feedEntry, err error) {
 	if len(b) < 17 {
-		return e, fmt.Errorf("decode an entry of a feed: %d bytes", len(b))
+		return e, fmt.Errorf("decode an entry of the raft log stream: invalid length of %d bytes", len(b))
 	}
 	e = feedEntry{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), b[16:]}
 	if e.prev >= e.index {
-		return e, fmt.Errorf("decode an entry of a feed: %d after %d", e.index, e.prev)
+		return e, fmt.Errorf("decode an entry of the raft log stream: index %d cannot follow index %d", e.index, e.prev)
 	}
 	return e, nil
 }
@@ -252,7 +252,7 @@ func (c check) encode() []byte {
 
 func decodeCheck(b []byte) (c check, err error) {
 	if len(b) != 8+sha256.Size {
-		return c, fmt.Errorf("decode a check of a feed: %d bytes", len(b))
+		return c, fmt.Errorf("decode a checksum frame of the raft log stream: invalid length of %d bytes", len(b))
 	}
 	c.index = binary.BigEndian.Uint64(b)
 	copy(c.digest[:], b[8:])

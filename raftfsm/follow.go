@@ -50,9 +50,9 @@ type DivergedError struct {
 
 func (e *DivergedError) Error() string {
 	if e.Earlier {
-		return fmt.Sprintf("State differed from that of server %.8s at entry %d: this node begins anew when there is a leader", e.Server, e.Index)
+		return fmt.Sprintf("this node's cluster state differed from that of server %.8s at log entry %d: this node fetches the state again when there is a leader", e.Server, e.Index)
 	}
-	return fmt.Sprintf("State differs from that of server %.8s at entry %d: restart this agent, and report this", e.Server, e.Index)
+	return fmt.Sprintf("this node's cluster state differs from that of server %.8s at log entry %d: restart this agent, and report this as a bug", e.Server, e.Index)
 }
 
 // following gets State from the feed of a raft server. It is idle while this node is a raft server itself.
@@ -453,11 +453,11 @@ func (s *session) ping() {
 	}
 }
 
-var errFirstFrame = errors.New("a feed does not begin with a status")
+var errFirstFrame = errors.New("the raft log stream does not begin with a status frame")
 
 func (s *session) frame(k frameKind, body []byte) error {
 	if s.first && k != frameStatus && k != frameRefusal {
-		return fmt.Errorf("%w but a frame of kind %d", errFirstFrame, k)
+		return fmt.Errorf("%w but with a frame of kind %d", errFirstFrame, k)
 	}
 	switch k {
 	case frameStatus:
@@ -545,7 +545,7 @@ func (s *session) checkpoint(first []byte) error {
 		return err
 	}
 	if have := m.state.Load(); have.Cluster.ID != "" && have.Cluster.ID != st.Cluster.ID {
-		return fmt.Errorf("server %s sends the State of cluster %q, this is one of %q", s.id, st.Cluster.ID, have.Cluster.ID)
+		return fmt.Errorf("server %s sends the state of cluster %q, but this node belongs to cluster %q", s.id, st.Cluster.ID, have.Cluster.ID)
 	}
 	m.publish(st)
 	s.f.n.epoch.hear(st.Cluster.Epoch)
@@ -582,10 +582,10 @@ func (p *pieces) Read(b []byte) (int, error) {
 		case frameEnd:
 			p.end = true
 		default:
-			return 0, fmt.Errorf("a frame of kind %d within a checkpoint", k)
+			return 0, fmt.Errorf("received an unexpected frame of kind %d within a checkpoint", k)
 		}
 		if p.size += int64(len(body)); p.size > maxCheckpoint {
-			return 0, fmt.Errorf("a checkpoint of more than %d bytes", int64(maxCheckpoint))
+			return 0, fmt.Errorf("the checkpoint of the cluster state is larger than %d bytes", int64(maxCheckpoint))
 		}
 	}
 	n := copy(b, p.rest)
@@ -621,7 +621,7 @@ func (s *session) check(body []byte) error {
 		s.f.store.setAside()
 		return nil
 	}
-	return fmt.Errorf("server %s has a different State at entry %d", s.id, c.index)
+	return fmt.Errorf("server %s has a different cluster state at log entry %d", s.id, c.index)
 }
 
 // tooLong reports whether a restart would have too many entries to replay. worthSaving reports whether enough entries

@@ -62,11 +62,11 @@ func (f *followed) load(next func(s *state.State, e feedEntry) (*state.State, er
 	must := (*codec.MustUpgradeError)(nil)
 	switch {
 	case errors.As(err, &must):
-		return nil, fmt.Errorf("open followed State in %s: %w", f.dir, must)
+		return nil, fmt.Errorf("open the local copy of the cluster state in %s: %w", f.dir, must)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err != nil:
-		f.log.Warn("the State that was followed is damaged and will be fetched again", "dir", f.dir, "error", err)
+		f.log.Warn("the local copy of the cluster state is damaged and will be fetched again", "dir", f.dir, "error", err)
 		return nil, nil
 	}
 	f.base = s.Index
@@ -107,7 +107,7 @@ func (f *followed) replay(s *state.State, next func(*state.State, feedEntry) (*s
 		}
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
-				f.log.Info("the last followed entries cannot be used and will be fetched again", "after", s.Index, "error", err)
+				f.log.Info("the last entries in the local copy of the raft log cannot be used and will be fetched again", "after", s.Index, "error", err)
 			}
 			return s, size
 		}
@@ -138,7 +138,7 @@ func readRecord(r io.Reader) (e feedEntry, size int64, err error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > maxFrameBytes {
-		return e, 0, fmt.Errorf("a record of %d bytes", n)
+		return e, 0, fmt.Errorf("a log record has the invalid length of %d bytes", n)
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {
@@ -220,7 +220,7 @@ func (f *followed) failed(err error) bool {
 	f.again = time.Now().Add(storeAgain)
 	if !f.reported {
 		f.reported = true
-		f.log.Warn("followed State cannot be stored: after a restart it will be fetched again", "error", err)
+		f.log.Warn("the local copy of the cluster state cannot be stored: after a restart it will be fetched again", "error", err)
 	}
 	return true
 }
@@ -267,7 +267,7 @@ func (f *followed) drop() {
 	f.closeFile()
 	f.base, f.index = 0, 0
 	if err := os.RemoveAll(f.dir); err != nil {
-		f.log.Warn("followed State is not removed", "error", err)
+		f.log.Warn("could not remove the local copy of the cluster state", "error", err)
 	}
 }
 
@@ -280,7 +280,7 @@ func (f *followed) setAside() {
 		err = os.Rename(f.dir, to)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.log.Warn("the diverged State is not set aside", "error", err)
+		f.log.Warn("could not move the diverged copy of the cluster state aside", "error", err)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 type ApplyFunc func(s *state.State, index uint64, cmds []state.Command) (*state.State, []state.Result)
 
 // errOtherTerm answers an entry that was proposed for one term and came into the log in another.
-var errOtherTerm = errors.New("the entry was meant for another term")
+var errOtherTerm = errors.New("the log entry was proposed for another raft term")
 
 // machine applies entries to State. Entries come from raft's log or from another server's feed (follow.go); both have
 // the same history. Only raft's own goroutine calls ApplyBatch, Snapshot and Restore. While a node becomes a raft
@@ -167,7 +167,7 @@ func (m *machine) safeApply(s *state.State, index uint64, entry []byte) (next *s
 // fail stops applying for the life of the process.
 func (m *machine) fail(err error) {
 	if m.failed.CompareAndSwap(nil, &failure{err}) {
-		m.log.Error("log is not applied any more", "error", err)
+		m.log.Error("this node has stopped applying the raft log", "error", err)
 		close(m.stop)
 	}
 }
@@ -194,7 +194,7 @@ func (m *machine) follow(prev, index uint64, entry []byte) error {
 	case index <= s.Index:
 		return nil // already applied from raft's log
 	case prev != s.Index:
-		return fmt.Errorf("%w: entry %d follows %d, State is at %d", errGap, index, prev, s.Index)
+		return fmt.Errorf("%w: entry %d follows %d, but the cluster state is at entry %d", errGap, index, prev, s.Index)
 	}
 	next, _, err := m.next(s, index, entry)
 	if err == nil {

@@ -27,12 +27,12 @@ func (h *handover) run(done chan<- struct{}) {
 		return
 	}
 	if h.n.Err() != nil && h.n.IsLeader() {
-		h.n.log.Error("this node may not lead, and nobody else can: its raft server stops", "reason", err)
+		h.n.log.Error("this node may not be the raft leader, and no other node can take over: stopping this node's raft server", "reason", err)
 		h.n.stopRaft()
 		return
 	}
 	if !errors.Is(err, errNobody) {
-		h.n.log.Warn("leadership cannot be handed over", "reason", err, "stall", h.n.DiskStall())
+		h.n.log.Warn("raft leadership cannot be handed over to another node", "reason", err, "stall", h.n.DiskStall())
 	}
 	select {
 	case <-pause.C:

@@ -52,7 +52,7 @@ func (n *Node) leadTerm(ctx context.Context, term uint64, f func(ctx context.Con
 	if err == nil {
 		f(ctx, term)
 	} else if ctx.Err() == nil {
-		n.log.Info("the leader's work is delayed and will be retried", "term", term, "reason", err)
+		n.log.Info("the raft leader could not start its background tasks yet, and will retry", "term", term, "reason", err)
 	}
 	cancel(nil)
 	<-watched

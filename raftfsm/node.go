@@ -25,9 +25,9 @@ import (
 var (
 	ErrNotLeader = errors.New("this node is not the leader")
 	ErrNoQuorum  = errors.New("no quorum: a majority of the raft servers cannot be reached")
-	ErrClosed    = errors.New("the node is closed")
+	ErrClosed    = errors.New("the node is shutting down or has stopped")
 	// ErrUncertain means that leadership ended before the outcome of a proposal was known: it may yet be applied.
-	ErrUncertain = errors.New("leadership was lost before the outcome was known")
+	ErrUncertain = errors.New("leadership was lost before the outcome was known, so the change may or may not have been applied")
 )
 
 // NotLeaderError is an ErrNotLeader that names the leader.
@@ -250,7 +250,7 @@ func newRaftConfig(cfg Config, hlog hclog.Logger) *raft.Config {
 func (n *Node) startRaft(c *raft.Config) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: log and checkpoints do not fit together: %v", ErrDamaged, p)
+			err = fmt.Errorf("%w: the raft log and the checkpoints are inconsistent: %v", ErrDamaged, p)
 		}
 	}()
 	before := n.machine.err() // an earlier failure does not prevent the start
@@ -374,7 +374,7 @@ func (n *Node) close(ctx context.Context) error {
 	if n.IsLeader() {
 		tctx, cancel := context.WithTimeout(ctx, closeGrace+min(n.Slack(), 2*closeGrace))
 		if err := n.TransferLeadership(tctx); err != nil && !errors.Is(err, errNobody) {
-			n.log.Info("leadership was not handed over", "reason", err)
+			n.log.Info("raft leadership was not handed over to another node", "reason", err)
 		}
 		cancel()
 	}

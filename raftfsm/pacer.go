@@ -35,7 +35,7 @@ type pacer struct {
 func (p *pacer) start(r *raft.Raft, config raft.Config) {
 	live, err := liveConfig(r)
 	if err != nil {
-		p.n.log.Error("raft's timeouts stay those of a LAN", "reason", err)
+		p.n.log.Error("could not adjust raft's timeouts, which keep their values for a LAN", "reason", err)
 	}
 	p.mu.Lock()
 	p.live, p.config = live, config

@@ -284,6 +284,6 @@ func (n *Node) writeError(err error) error {
 	case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrLeadershipLost):
 		return ErrUncertain
 	}
-	n.log.Warn("log entry was not written", "error", err)
+	n.log.Warn("could not write an entry to the raft log", "error", err)
 	return ErrUncertain
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errRaftConfig = errors.New("this version of hashicorp/raft keeps its configuration in an unknown place")
+var errRaftConfig = errors.New("cannot find the internal configuration field in this version of hashicorp/raft")
 
 // liveConfig returns the private field from which a running raft loads its raft.Config at each use.
 //

@@ -68,7 +68,7 @@ type Tail struct {
 }
 
 // ErrChanging means that the log changed while it was read, or that there is a leader.
-var ErrChanging = errors.New("the log changes: there is a leader")
+var ErrChanging = errors.New("the raft log is still changing, so the cluster has a leader")
 
 // Tail returns the State after all entries of this server's log, committed or not. It is for servers without a leader.
 // Errors: a *MustUpgradeError, ErrDamaged, ErrChanging.

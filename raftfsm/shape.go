@@ -37,7 +37,7 @@ func (s shaper) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		acts := voting.Shape(s.servers(), s.n.cfg.ID)
 		if err := s.carryOut(ctx, acts); err != nil && ctx.Err() == nil {
-			s.n.log.Info("raft servers are not changed yet", "reason", err)
+			s.n.log.Info("the set of raft servers cannot be changed yet", "reason", err)
 		} else if len(acts) > 0 {
 			continue // check the new configuration at once
 		}

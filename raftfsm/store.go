@@ -50,7 +50,7 @@ func openStores(dir string, d *diskwatch.Disk, log hclog.Logger) (*stores, error
 	if size, err := sizeOf(path); err != nil {
 		return nil, fmt.Errorf("open raft directory: %w", err)
 	} else if size == 0 && exists(checkpoints) {
-		return nil, fmt.Errorf("open raft directory %s: %w: %s is missing or empty, and with it this server's term and vote",
+		return nil, fmt.Errorf("open raft directory %s: %w: %s is missing or empty, so this server's raft term and vote are lost",
 			dir, ErrDamaged, logFile)
 	}
 	bolt, err := openLog(path)
@@ -124,7 +124,7 @@ func checkLog(path string, size int64) error {
 	}
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > size {
-			return fmt.Errorf("it has %d of %d bytes", size, tx.Size())
+			return fmt.Errorf("the file has only %d of %d bytes", size, tx.Size())
 		}
 		return nil
 	})

@@ -11,10 +11,10 @@ import (
 )
 
 var (
-	errSilent     = errors.New("this server must not lead: its disk is stalled, or its raft is stuck")
-	errIneligible = errors.New("this server may not lead")
-	errGivenUp    = errors.New("nothing more is sent to the server")
-	errNoAnswer   = errors.New("no answer from the server that was to take leadership")
+	errSilent     = errors.New("this server must not be the raft leader: its disk is stalled, or its raft library is stuck")
+	errIneligible = errors.New("this server is not eligible to be the raft leader")
+	errGivenUp    = errors.New("this node has stopped sending to that raft server")
+	errNoAnswer   = errors.New("no answer from the server that was chosen as the next raft leader")
 )
 
 // transport is raft's network transport with nine additions:

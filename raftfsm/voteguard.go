@@ -16,7 +16,7 @@ import (
 // wholeKey marks, in the stable store, a directory that a leader has brought up to date.
 var wholeKey = []byte("Whole")
 
-var errForgotten = errors.New("this server has lost its log, or is new, and does not vote before a leader has brought it up to date")
+var errForgotten = errors.New("this raft server is new or has lost its log, and does not vote until a leader has brought it up to date")
 
 // voteGuard knows whether this server may vote.
 type voteGuard struct {

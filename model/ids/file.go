@@ -62,7 +62,7 @@ func (all Resources) of(name string) *Resource {
 // or the same as JSON.
 func (all Resources) Read(text []byte) (err error) {
 	if len(text) > MaxFile {
-		return fmt.Errorf("the file has more than %d MiB", MaxFile>>20)
+		return fmt.Errorf("the file is larger than %d MiB", MaxFile>>20)
 	}
 	if text = bytes.TrimPrefix(text, []byte("\ufeff")); !json.Valid(text) {
 		written := text
@@ -81,7 +81,7 @@ func (all Resources) Read(text []byte) (err error) {
 		err = all.readRanges(text)
 	}
 	if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) {
-		return fmt.Errorf("this is not a file with ids or ranges: it has a misplaced %s", wrong.Value)
+		return fmt.Errorf("this is not a Disnix file of ids or id ranges: it contains an unexpected %s", wrong.Value)
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func (all Resources) readRanges(text []byte) error {
 	for _, name := range slices.Sorted(maps.Keys(ranges)) {
 		switch r := ranges[name]; {
 		case r.Min < 1 || r.Max < r.Min:
-			return fmt.Errorf("resource %q needs min and max, from 1 upwards", name)
+			return fmt.Errorf("resource %q needs a min of at least 1, and a max that is not below min", name)
 		case r.Scope == "machine":
 			all.of(name).Private = Range{r.Span}
 		case r.Scope == "global" || r.Scope == "":
@@ -186,7 +186,7 @@ func nixToJSON(text string) ([]byte, error) {
 	p.skip(0)
 	v, ok := p.value(0)
 	if !ok || p.rest != "" {
-		return nil, fmt.Errorf("line %d: only plain numbers, strings and { NAME = VALUE; } are understood, not %.20q; nix-instantiate --eval --strict --json makes such a file",
+		return nil, fmt.Errorf("line %d: only plain numbers, strings and { NAME = VALUE; } are supported, not %.20q; convert the file with nix-instantiate --eval --strict --json",
 			1+strings.Count(text[:len(text)-len(p.rest)], "\n"), p.rest)
 	}
 	return json.Marshal(v)

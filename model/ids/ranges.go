@@ -82,18 +82,18 @@ func Parse(text string, highest int) (r Range, problem, hint string) {
 		next := Span{Min: int(lowest), Max: int(most)}
 		switch {
 		case err1 != nil || err2 != nil:
-			return nil, fmt.Sprintf("%q is not a range", text), `Write numbers, or the first and the last of several: "80, 8000-8999".`
+			return nil, fmt.Sprintf("%q is not a range", text), `Write single numbers or ranges, separated by commas: "80, 8000-8999".`
 		case next.Min > next.Max:
 			return nil, fmt.Sprintf("the range %q ends before it begins", text), fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min)
 		case next.Min < 1 || next.Max > highest:
-			return nil, fmt.Sprintf("the range %q is out of bounds", text), fmt.Sprintf("Stay between 1 and %d.", highest)
+			return nil, fmt.Sprintf("the range %q is out of bounds", text), fmt.Sprintf("Use numbers between 1 and %d.", highest)
 		}
 		r = append(r, next)
 	}
 	slices.SortFunc(r, func(a, b Span) int { return a.Min - b.Min })
 	for i := 1; i < len(r); i++ {
 		if r[i].Min <= r[i-1].Max {
-			return nil, fmt.Sprintf("the range %q has %v twice", text, r[i]), "Write each number once."
+			return nil, fmt.Sprintf("the range %q contains %v twice", text, r[i]), "Write each number once."
 		}
 	}
 	return r, "", ""

@@ -80,22 +80,22 @@ func Parse(raw []byte) (c Config, err error) {
 // Check returns an error if the configuration is invalid.
 func (c Config) Check() error {
 	if len(c.Layers) > MaxLayers {
-		return fmt.Errorf("the image has %d layers, more than %d", len(c.Layers), MaxLayers)
+		return fmt.Errorf("the image has %d layers, more than the limit of %d", len(c.Layers), MaxLayers)
 	}
 	if len(c.Volumes) > MaxVolumes {
-		return fmt.Errorf("the image has %d volumes, more than %d", len(c.Volumes), MaxVolumes)
+		return fmt.Errorf("the image has %d volumes, more than the limit of %d", len(c.Volumes), MaxVolumes)
 	}
 	for _, p := range append(slices.Clone(c.Volumes), c.Dir) {
 		if p != "" && (!path.IsAbs(p) || path.Clean(p) != p || strings.ContainsRune(p, 0)) {
-			return fmt.Errorf("the image has a directory %q", p)
+			return fmt.Errorf("the image's configuration has the invalid directory %q", p)
 		}
 	}
 	if slices.Contains(c.Volumes, "/") {
-		return errors.New("the image has a volume in the place of all its files")
+		return errors.New("the image declares its root directory as a volume, which would hide all its files")
 	}
 	for _, e := range c.Env {
 		if name, _, ok := strings.Cut(e, "="); !ok || name == "" {
-			return fmt.Errorf("the image has an environment variable %.40q", e)
+			return fmt.Errorf("the image has the invalid environment variable %.40q", e)
 		}
 	}
 	return nil

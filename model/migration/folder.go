@@ -37,14 +37,14 @@ const (
 	isHidden    Reason = "hidden files never run"
 	otherFormat Reason = "only *.sql and *.sql.gz run"
 	otherPlace  Reason = "only the package's root and migrations/ are read"
-	isNested    Reason = "in a subdirectory only migration.sql, up.sql and Flyway's names run"
-	otherEvent  Reason = "a callback for an event that does not occur here"
+	isNested    Reason = "in a subdirectory, only migration.sql, up.sql and files with Flyway names run"
+	otherEvent  Reason = "this Flyway callback is for an event that does not occur in Isonomia"
 	isDuplicate Reason = "another file has the same name or version"
-	isDump      Reason = "dbmate's dump of what the migrations make"
+	isDump      Reason = "this is dbmate's schema dump, not a migration"
 	notBaseline Reason = "only the newest baseline runs, and only before all other migrations"
-	inBaseline  Reason = "the baseline takes its place"
-	onlyNew     Reason = "the package's root only fills a new database"
-	notYet      Reason = "unknown to the earlier release; considered at the package's next change, once all members are upgraded"
+	inBaseline  Reason = "a baseline migration replaces this file"
+	onlyNew     Reason = "files in the package's root run only in a new database"
+	notYet      Reason = "the earlier release of Isonomia does not support this file; the file is considered when the package next changes, once all nodes are upgraded"
 )
 
 // Omission is a file that looks like SQL and does not run.
@@ -198,7 +198,7 @@ func (f *Folder) read(names []string) error {
 		}
 	}
 	if len(f.files) > MaxFiles {
-		return fmt.Errorf("%d files of SQL, more than %d", len(f.files), MaxFiles)
+		return fmt.Errorf("the package has %d SQL files, more than the limit of %d", len(f.files), MaxFiles)
 	}
 	f.dropDuplicates()
 	slices.SortFunc(f.files, func(a, b File) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.Name, b.Name)) })
@@ -259,7 +259,7 @@ func (f *Folder) dropDuplicates() {
 		i, taken := versions[string(prefix)+version]
 		taken = taken && version != "" && path.Dir(kept[i].Name) != path.Dir(file.Name)
 		if taken && strings.Contains(kept[i].Name, "/") {
-			kept[i].err = fmt.Errorf("%s has the same version: keep only the directory for this database in the package", file.Path)
+			kept[i].err = fmt.Errorf("%s has the same migration version: keep only the migrations directory for this database in the package", file.Path)
 		}
 		if taken || stems[identity(file.Name)] {
 			f.left = append(f.left, Omission{file.Path, isDuplicate})

@@ -113,7 +113,7 @@ func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 	out, err := p.Forecast(nil, rules)
 	for i, r := range out.Run {
 		if strings.Contains(r.Path, "/") {
-			out.Run[i].Notes = append(r.Notes, "unless the database's record rules it out")
+			out.Run[i].Notes = append(r.Notes, "unless the database's migration history shows that it must not run")
 		}
 	}
 	if out.Schema.Count > 0 { // the counts of two histories do not compare: the database judges
@@ -149,7 +149,7 @@ func (f *Folder) skips(left []Omission) (names []string, err error) {
 		names = append(names, identity(strings.TrimPrefix(o.Path, f.dir+"/")))
 	}
 	if len(names) > MaxSkipped {
-		return nil, fmt.Errorf("%d migrations, such as %s, sort before the last applied one; the limit is %d: take them out of the package", len(names), left[0].Path, MaxSkipped)
+		return nil, fmt.Errorf("%d migrations, such as %s, sort before the last applied migration; the limit is %d: remove them from the package", len(names), left[0].Path, MaxSkipped)
 	}
 	return names, nil
 }
@@ -159,11 +159,11 @@ func notes(r record, file File) (all []string) {
 		holds bool
 		text  string
 	}{
-		{file.kind == versioned && r.has(file), "it was changed: the deployment fails if it has run before"},
-		{file.kind == versioned && !r.has(file) && sortKey(file.Name) < r.last, "out of order: later ones have run"},
-		{file.kind == repeatable && r.has(file), "again, because it changed"},
-		{file.hasDown, "without its down part"},
-		{file.Alone, "not in one transaction"},
+		{file.kind == versioned && r.has(file), "the file was changed: the deployment fails if this migration has already run"},
+		{file.kind == versioned && !r.has(file) && sortKey(file.Name) < r.last, "out of order: later migrations have already run"},
+		{file.kind == repeatable && r.has(file), "runs again, because the file changed"},
+		{file.hasDown, "the down section of the file is skipped"},
+		{file.Alone, "does not run in a single transaction"},
 		{file.variables, "placeholders such as ${name} are not replaced"},
 	} {
 		if n.holds {
@@ -199,7 +199,7 @@ func (p Package) CheckPlain(had *Deployed) error {
 		}
 	}
 	if name != "" {
-		return fmt.Errorf("a node of the earlier release would not treat %s as its author meant: upgrade isonomia on all members first", name)
+		return fmt.Errorf("a node with the earlier release would not run %s as its author intended: upgrade isonomia on all nodes first", name)
 	}
 	return nil
 }

@@ -58,16 +58,16 @@ func (r record) has(file File) bool { return r.runs[identity(file.Name)] > 0 }
 func (f *Folder) Pending(done []Done) ([]File, error) {
 	for _, d := range done {
 		if !d.Finished {
-			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore SERVICE brings back the state that was saved before it; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
+			return nil, fmt.Errorf("migration %s did not finish, and ran without a transaction: %s; isonomia restore SERVICE restores the snapshot that was taken before the migration; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		}
 	}
 	r := newRecord(done)
 	changed, unknown := f.conflicts(r)
 	if len(unknown) > 0 {
-		return nil, fmt.Errorf("the database had migration %s, which this version does not know; deploy one that does, or restore the state from before it", unknown[0].Name)
+		return nil, fmt.Errorf("migration %s has been applied to the database, but this version does not contain it; deploy a version that contains the migration, or restore a snapshot from before the migration", unknown[0].Name)
 	}
 	if len(changed) > 0 {
-		return nil, cmp.Or(unreadable(changed), fmt.Errorf("migration %s has already run, and was changed since; put it back as it was, with its line ends if they were mixed, and write the change into a new file", changed[0].Name))
+		return nil, cmp.Or(unreadable(changed), fmt.Errorf("migration %s has already run, and was changed since; restore the original file (including its line ends, if they were mixed), and write the change into a new file", changed[0].Name))
 	}
 	run, _ := f.choose(r)
 	return run, unreadable(run)
@@ -170,7 +170,7 @@ func (f *Folder) withCallbacks(r record, run []File) []File {
 	for _, file := range run {
 		all = append(append(append(all, at[beforeEachMigrate]...), file), at[afterEachMigrate]...)
 		if len(all) > maxRuns {
-			file.err = fmt.Errorf("with their callbacks, more than %d files would run", maxRuns)
+			file.err = fmt.Errorf("the migrations and their callbacks would run more than %d files", maxRuns)
 			return []File{file}
 		}
 	}

@@ -18,7 +18,7 @@ import (
 
 const byteOrderMark = "\xef\xbb\xbf"
 
-var errTooLarge = fmt.Errorf("more than %d MiB of SQL: load large data with isonomia exec", MaxBytes>>20)
+var errTooLarge = fmt.Errorf("the package contains more than %d MiB of SQL: load large data with isonomia exec", MaxBytes>>20)
 
 // readFile returns the content of a file, unpacked if its name says so.
 func readFile(fsys fs.FS, name string) (string, error) {

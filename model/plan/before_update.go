@@ -112,26 +112,26 @@ func DescribeForecast(s *state.State, store state.InstanceSpec, f budget.Forecas
 	}
 	switch why := DescribeObstacle(obstacle, f); {
 	case why != "" && allowed.Required:
-		return fmt.Sprintf("this update will probably fail, because %s requires a snapshot first: %s", store.Service, why)
+		return fmt.Sprintf("this update will probably fail, because %s requires a snapshot first, and the snapshot cannot be taken: %s", store.Service, why)
 	case why != "":
 		return DescribeSkippedSnapshot(s, store, why)
 	case f.IsSmall() || f.Pause() < toldPause && f.Copy < toldDelay:
 		return ""
 	}
-	return fmt.Sprintf("%s gets a snapshot before this update. That takes %s, and pauses its programs for %s",
+	return fmt.Sprintf("%s gets a snapshot before this update. The snapshot takes %s, and pauses the programs that use the data for %s",
 		store.Service, roughly(f.Copy+f.Pause(), f), roughly(f.Pause(), f))
 }
 
 // DescribeSkippedSnapshot says that an update goes ahead without a snapshot of a store, and what is left to go back to.
 func DescribeSkippedSnapshot(s *state.State, store state.InstanceSpec, why string) string {
-	left := "It has no snapshot at all"
+	left := "No earlier snapshot exists"
 	if newest, ok := s.NewestOwn(store.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() }); ok {
-		left = fmt.Sprintf("Its newest snapshot is number %d, of %s", newest.Generation, newest.At.UTC().Format("2006-01-02 15:04 UTC"))
+		left = fmt.Sprintf("The newest snapshot is number %d, taken at %s", newest.Generation, newest.At.UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	if AllowanceBeforeUpdate(s, store) != budget.BeforeNewProgram() {
 		return fmt.Sprintf("%s gets no snapshot before this update: %s. %s", store.Service, why, left)
 	}
-	return fmt.Sprintf("%s gets no snapshot before this update, so its data cannot go back if the new version changes them: %s. %s. To make that snapshot a condition, write %s",
+	return fmt.Sprintf("%s gets no snapshot before this update, so its data cannot be rolled back if the new version changes it: %s. %s. To require a snapshot before every update, set %s",
 		store.Service, why, left, inSyntaxOf(s, store.System, "x-isonomia: {backups: {at_upgrade: true}}", "at_upgrade = true"))
 }
 
@@ -139,27 +139,27 @@ func DescribeSkippedSnapshot(s *state.State, store state.InstanceSpec, why strin
 func DescribeObstacle(obstacle budget.Obstacle, f budget.Forecast) string {
 	switch {
 	case obstacle == budget.NoRoom:
-		return fmt.Sprintf("it would take %s, which is %s more than the disk can spare", roughSize(f.Growth), roughSize(f.Lack))
+		return fmt.Sprintf("the snapshot would take %s of disk space, which is %s more than is available", roughSize(f.Growth), roughSize(f.Lack))
 	case obstacle == budget.LongDelay:
 		return fmt.Sprintf("copying %s would take %s", roughSize(f.NewBytes), roughly(f.Copy, f))
 	case obstacle == budget.LongPause && f.BusyRead > f.Walk:
-		return fmt.Sprintf("its programs would be paused for %s, to read %s of files that they are writing", roughly(f.Pause(), f), roughSize(f.BusyBytes))
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot reads %s of files that they are writing", roughly(f.Pause(), f), roughSize(f.BusyBytes))
 	case obstacle == budget.LongPause && f.Partial:
-		return fmt.Sprintf("its programs would be paused for %s, to look at more than %d files", roughly(f.Pause(), f), f.Entries)
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot checks more than %d files", roughly(f.Pause(), f), f.Entries)
 	case obstacle == budget.LongPause:
-		return fmt.Sprintf("its programs would be paused for %s, to look at %d files", roughly(f.Pause(), f), f.Entries)
+		return fmt.Sprintf("the programs that use the data would be paused for %s, while the snapshot checks %d files", roughly(f.Pause(), f), f.Entries)
 	}
 	return ""
 }
 
 // RemedyForObstacle says what gives a store a copy although its scheduled snapshots meet an obstacle.
 func RemedyForObstacle(s *state.State, store state.InstanceSpec, obstacle budget.Obstacle) string {
-	remedy := "Make room, or add a remote on another disk"
+	remedy := "Free some disk space, or add a backup remote on another disk"
 	if obstacle == budget.LongPause {
-		remedy = "Large files need no pause if the node's data are on XFS or btrfs, or with " + inSyntaxOf(s, store.System, "x-isonomia: {mirror: true}", "mirror = true")
+		remedy = "Snapshots of large files need no pause if the node's data directory is on XFS or btrfs, or if you set " + inSyntaxOf(s, store.System, "x-isonomia: {mirror: true}", "mirror = true")
 	}
 	if policy := s.PolicyOf(store.CustodyKey()); policy.SecondCopy && policy.Copies == 1 {
-		remedy += ". To do without a second copy, write " + inSyntaxOf(s, store.System, "x-isonomia: {copies: 1}", "copies = 1")
+		remedy += ". If the data needs no second copy on another node, set " + inSyntaxOf(s, store.System, "x-isonomia: {copies: 1}", "copies = 1")
 	}
 	return remedy
 }

@@ -55,10 +55,10 @@ func (c *composer) checkCarriers() {
 			c.fail(s.Range, fmt.Sprintf("service %q has type %q, which not all nodes support yet", s.Name, s.Type), upgradeHint)
 		}
 		if s.IsMirror() && c.in.State.Version < state.MirrorVersion {
-			c.fail(s.Range, "not all nodes support mirror yet", upgradeHint)
+			c.fail(s.Range, "the setting mirror cannot be used, because not all nodes support mirror yet", upgradeHint)
 		}
 		if s.IsMirror() && s.State.MirrorFree > 0 && c.in.State.Version < state.ComparisonVersion {
-			c.fail(s.Range, "not all nodes support mirror_free yet", upgradeHint)
+			c.fail(s.Range, "the setting mirror_free cannot be used, because not all nodes support mirror_free yet", upgradeHint)
 		}
 		if s.IsMirror() {
 			c.warnOfStrictMove(s)
@@ -70,9 +70,9 @@ func (c *composer) checkCarriers() {
 		server := *c.in.Model.Service(s.Container).State
 		switch own := *s.State; {
 		case own.TakeOver != 0:
-			c.warn("take_over of %s has no effect, because its data follow %s: write it in the state block of that server", s.Name, s.Container)
+			c.warn("the setting take_over of %s has no effect, because its data is stored in the database server %s: set take_over in the state block of that server", s.Name, s.Container)
 		case own.Every > 0 && own.Copies > 1 && server.Replicas == 0 && server.TakeOver == 0 && server.Every == 0:
-			c.warn("no node takes %s over from its copies, because its data follow %s: give that server replicas or take_over", s.Name, s.Container)
+			c.warn("%s will not fail over to its snapshots on other nodes, because its data is stored in the database server %s: set replicas or take_over for that server", s.Name, s.Container)
 		}
 	}
 }
@@ -85,10 +85,10 @@ func (in Compose) strandsData(s *config.Service) (summary, hint string) {
 		return "", ""
 	}
 	if s.OnMirror() || state.IsMirror(held.Carrier) {
-		return fmt.Sprintf("service %q does not run, so its data cannot move onto a mirror or off it", s.Name), "Deploy or start it as it was. The next deployment can then change mirror."
+		return fmt.Sprintf("service %q is not running, so its data cannot be moved onto or off a mirrored disk", s.Name), "First deploy or start the service with its previous mirror setting. Then change mirror in a second deployment."
 	}
-	return fmt.Sprintf("the data of service %q are in %s, where it does not run now", s.Name, describeCarrier(held.Carrier)),
-		"Deploy or start it there first. The next deployment can then move it."
+	return fmt.Sprintf("the data of service %q is in %s, and cannot be moved because the service is not running there", s.Name, describeCarrier(held.Carrier)),
+		"First deploy or start the service where its data is. Then move the service in a second deployment."
 }
 
 // CannotLeave returns the services whose data are to leave a carrier, although nothing can dump them any more.

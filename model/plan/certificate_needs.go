@@ -135,7 +135,7 @@ func DNSHookFor(s *state.State, system, name string, env map[string]string) (sta
 	hook, known := s.Cluster.Issuers.Settings.Hooks[name]
 	switch {
 	case name == "":
-		return hook, fmt.Errorf("a wildcard needs a dns_hook or a dns block: %s", remedy)
+		return hook, fmt.Errorf("a wildcard certificate needs a dns_hook or a dns block: %s", remedy)
 	case !known:
 		return hook, fmt.Errorf("the cluster has no DNS hook %q: %s", name, remedy)
 	case len(hook.Systems) > 0 && !slices.Contains(hook.Systems, system):
@@ -143,7 +143,7 @@ func DNSHookFor(s *state.State, system, name string, env map[string]string) (sta
 	}
 	for _, variable := range state.SortedKeys(env) {
 		if !slices.Contains(hook.Env, variable) {
-			return hook, fmt.Errorf("the DNS hook %s does not take the variable %s: %s", name, variable, remedy)
+			return hook, fmt.Errorf("the DNS hook %s does not accept the variable %s: %s", name, variable, remedy)
 		}
 	}
 	return hook, nil
@@ -172,9 +172,9 @@ func certificateNote(s *state.State, n CertificateNeed) string {
 	switch {
 	case s.Certificates.At(n.Host).Issued.Origin == n.Origin:
 	case isLetsEncrypt(n.Origin):
-		return "the certificate comes from Let's Encrypt, which makes the name public. By deploying you accept its terms: https://letsencrypt.org/repository/"
+		return "the certificate comes from Let's Encrypt, which publishes the host name in public logs. By deploying you accept its terms: https://letsencrypt.org/repository/"
 	case n.Source == state.FromLocalCA && n.Ingress.TLS.Mode != state.TLSLocal:
-		return "the certificate comes from the cluster's local CA, which clients must be told to trust: isonomia certificates root"
+		return "the certificate comes from the cluster's local CA, so clients must be configured to trust that CA. To get its root certificate: isonomia certificates root"
 	}
 	return ""
 }

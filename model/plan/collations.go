@@ -16,7 +16,7 @@ func (c *composer) sortsOtherwise(s *config.Service, source, id string, own, the
 		return ""
 	}
 	why := func(has, needed, indexes string) string {
-		return fmt.Sprintf("it sorts texts with %s instead of %s, which would spoil %s: to rebuild those afterwards, set %s = %q", has, needed, indexes, name, types.AnyCollation)
+		return fmt.Sprintf("the node sorts text with %s instead of %s, which would corrupt %s: to use the node anyway and have the indexes rebuilt, set %s = %q", has, needed, indexes, name, types.AnyCollation)
 	}
 	switch use := collationUse(c.in.State, c.in.component(s), source); {
 	case use.LibC != "" && differ(own.Collation, theirs.Collation):

@@ -66,7 +66,7 @@ type Manifest struct {
 }
 
 // upgradeHint is the hint for a model that uses a feature which some members do not support yet.
-const upgradeHint = "Upgrade isonomia on the remaining nodes: isonomia members shows their versions."
+const upgradeHint = "Upgrade isonomia on the remaining nodes. To see the version of each node, run isonomia members."
 
 // composer holds one composition while it is made.
 type composer struct {
@@ -195,7 +195,7 @@ func (c *composer) choose() {
 		keepUsed(c, s)
 		for _, alias := range state.SortedKeys(s.DependsOn) {
 			if slices.Contains(c.in.Excluded, s.DependsOn[alias]) {
-				c.fail(s.Range, fmt.Sprintf("service %q depends on %q, which is to be undeployed", s.Name, s.DependsOn[alias]),
+				c.fail(s.Range, fmt.Sprintf("service %q depends on %q, which would be undeployed", s.Name, s.DependsOn[alias]),
 					fmt.Sprintf("Undeploy %q as well.", s.Name))
 			}
 		}
@@ -245,8 +245,8 @@ func (c *composer) checkTypes() {
 			if len(c.in.State.ServiceInstances(c.in.System, s.Name)) == 0 {
 				way = fmt.Sprintf("isonomia gc --service %s", s.Name)
 			}
-			c.fail(s.Range, fmt.Sprintf("service %q is a %s, and there are data of a %s under its name", s.Name, s.Type, was),
-				fmt.Sprintf("Give it another name, or delete the data first, of which a last snapshot is kept: %s.", way))
+			c.fail(s.Range, fmt.Sprintf("service %q has the type %s, but data of the type %s already exists under its name", s.Name, s.Type, was),
+				fmt.Sprintf("Give the service another name, or delete the old data first (a last snapshot is kept): %s.", way))
 		}
 	}
 }
@@ -567,7 +567,7 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 	key := s.Name + "/" + node
 	if done, ok := c.settled[key]; ok {
 		if done == nil {
-			c.fail(s.Range, fmt.Sprintf("the settings of service %q need themselves, through its connects_to", s.Name), "Remove one of the links, or write the value out.")
+			c.fail(s.Range, fmt.Sprintf("the settings of service %q depend on themselves, through a cycle of connects_to", s.Name), "Remove one connects_to entry from the cycle, or replace the reference with a literal value.")
 		}
 		return done
 	}
@@ -605,10 +605,10 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		}
 	}
 	if len(sp.IDs) > 0 && c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot have ids yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q uses ids, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if len(s.Packages) > 0 && sp.Package == "" {
-		c.fail(s.Range, fmt.Sprintf("the package of service %q was not packed", s.Name), "Deploy through the command line, which packs packages.")
+		c.fail(s.Range, fmt.Sprintf("the request does not include the package (the files) of service %q", s.Name), "Deploy with the isonomia command, which packs and uploads the files.")
 	}
 	if s.Run != nil {
 		sp.Command = c.strings(s.Run.Command, sc)
@@ -629,13 +629,13 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		c.needsVersion7(s, "drills")
 	}
 	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has freeze, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q sets freeze, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if s.State != nil && s.State.SecondCopy && c.in.State.Version < state.ApplicationVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has second_copy, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q sets second_copy, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if s.State != nil && s.State.NotOffsite && c.in.State.Version < state.RemotesVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has offsite, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q sets offsite, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if h := s.Health; h != nil {
 		sp.Health = &state.HealthSpec{HTTP: h.HTTP, TCP: h.TCP, Command: c.strings(h.Command, sc), Port: h.Port,
@@ -650,7 +650,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	}
 	var diags config.Diagnostics
 	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3 && !c.firstEdition()); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot be given secrets yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q uses secrets, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	c.diags = append(c.diags, diags...)
 	return sp
@@ -665,16 +665,16 @@ func (c *composer) files(s *config.Service, sc config.Scope) map[string]string {
 	at, size := s.Run.Files.Range(), 0
 	for _, name := range state.SortedKeys(files) {
 		if size += len(files[name]); !config.ValidFile(name) {
-			c.fail(at, fmt.Sprintf("%q cannot be the name of a file of service %q", name, s.Name), `Write a path that begins below self.files: "conf/web.conf".`)
+			c.fail(at, fmt.Sprintf("%q is not a valid name for a file of service %q", name, s.Name), `Use a path relative to self.files, such as "conf/web.conf".`)
 		}
 	}
 	switch {
 	case size > config.MaxFiles && s.Run.Launch.Templates != "":
-		c.fail(at, fmt.Sprintf("the templates of service %q have %d KB, more than %d", s.Name, (size+1023)>>10, config.MaxFiles>>10), config.TemplatesHint)
+		c.fail(at, fmt.Sprintf("the templates of service %q total %d KB, more than the limit of %d KB", s.Name, (size+1023)>>10, config.MaxFiles>>10), config.TemplatesHint)
 	case size > config.MaxFiles:
-		c.fail(at, fmt.Sprintf("the files of service %q have %d KB, more than %d", s.Name, (size+1023)>>10, config.MaxFiles>>10), "Put what is the same everywhere into its package.")
+		c.fail(at, fmt.Sprintf("the files of service %q total %d KB, more than the limit of %d KB", s.Name, (size+1023)>>10, config.MaxFiles>>10), "Move the files that are the same on every node into the service's package.")
 	case c.in.State.Version < 3:
-		c.fail(at, fmt.Sprintf("service %q cannot be given files yet", s.Name), upgradeHint)
+		c.fail(at, fmt.Sprintf("service %q uses the attribute files, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	return files
 }

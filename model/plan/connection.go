@@ -37,7 +37,7 @@ func (c *composer) ownState(s *config.Service, node string) string {
 	c.needsVersion7(s, "self.state")
 	dir := c.stateDir(s, node)
 	if dir == "" {
-		c.fail(s.Range, fmt.Sprintf("self.state is not known: node %s has not announced its data directory", c.in.State.NodeName(node)), "Wait until it has been heard.")
+		c.fail(s.Range, fmt.Sprintf("the value of self.state is not known, because node %s has not announced its data directory", c.in.State.NodeName(node)), "Wait until the node has connected to the cluster, and try again.")
 	}
 	return dir
 }
@@ -82,7 +82,7 @@ func (c *composer) needsVersion7(s *config.Service, name string) { c.needsVersio
 
 // needsVersion refuses a name that an older leader could not evaluate when it adapts the deployment.
 func (c *composer) needsVersion(version int, s *config.Service, name string) {
-	summary := fmt.Sprintf("service %q cannot use %s yet", s.Name, name)
+	summary := fmt.Sprintf("service %q cannot use %s yet, because a node runs an older release", s.Name, name)
 	if c.in.State.Version < version && !slices.ContainsFunc(c.diags, func(d config.Diagnostic) bool { return d.Summary == summary }) {
 		c.fail(s.Range, summary, upgradeHint)
 	}

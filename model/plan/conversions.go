@@ -25,7 +25,7 @@ func (in Compose) conversionSource(s *config.Service) string {
 func (in Compose) convertsElsewhere(s *config.Service, id string) string {
 	source := in.conversionSource(s)
 	if holder := in.State.Custody.At(source).Node; source != "" && holder != id {
-		return fmt.Sprintf("its data gain or lose their replicas on %s, and can move only in a later deploy", in.State.NodeName(holder))
+		return fmt.Sprintf("replicas are being added to or removed from the service on %s, so its data can move only in a later deployment", in.State.NodeName(holder))
 	}
 	return ""
 }
@@ -44,22 +44,22 @@ func (c *composer) checkConversions() {
 		switch held := c.in.State.Custody.At(source); {
 		case source == "":
 		case slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }):
-			c.fail(s.Range, fmt.Sprintf("the data of %q are in %s now, and cannot also go back to a snapshot", s.Name, holder),
-				fmt.Sprintf("Roll back without --with-state, and then: isonomia restore %s.", s.Name))
+			c.fail(s.Range, fmt.Sprintf("the data of %q is now in %s, and cannot be moved back and restored from a snapshot in one step", s.Name, holder),
+				fmt.Sprintf("Roll back without --with-state, and then run: isonomia restore %s.", s.Name))
 		case !c.in.Adapt && (held.Node == "" || held.Wanted != ""):
-			c.fail(s.Range, fmt.Sprintf("the data for %q are in a snapshot of %s, which is not restored yet", s.Name, holder),
-				"Deploy without changing replicas first.")
+			c.fail(s.Range, fmt.Sprintf("the data for %q is in a snapshot of %s, which has not been restored yet", s.Name, holder),
+				"First deploy without changing replicas. Then change replicas in a second deployment.")
 		}
 	}
 }
 
 func (c *composer) checkImageServer(s *config.Service) {
 	if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q is an image with replicas, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q is a container image with replicas, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if had := c.in.State.Replication.At(c.in.component(s)).Volume; had != "" && had != s.DataVolume() {
-		c.fail(s.Range, fmt.Sprintf("service %q has the data of %s, and cannot change its volume while it has replicas", s.Name, had),
-			"Keep that volume, or deploy it without replicas first.")
+		c.fail(s.Range, fmt.Sprintf("service %q keeps its data in %s, and cannot change its volume while it has replicas", s.Name, had),
+			"Keep the current volume, or first deploy the service without replicas.")
 	}
 	old, _ := wantedOf(c.in.State, c.in.System, s.Name)
 	if !old.IsImageServer() || s.IsImageServer() {
@@ -71,8 +71,8 @@ func (c *composer) checkImageServer(s *config.Service) {
 		return b.Shared != "" && !slices.ContainsFunc(s.Binds(), func(o state.Bind) bool { return o.At == b.At && o.Shared == b.Shared && o.Subpath == b.Subpath })
 	}
 	if pkg != old.Spec.Package || slices.ContainsFunc(old.Spec.Launch.Binds.List(), dropped) {
-		c.fail(s.Range, fmt.Sprintf("service %q gives up its replicas, and cannot get another image or volume in the same deploy", s.Name),
-			"Make one change after the other. If only its tag has moved, deploy that with replicas first.")
+		c.fail(s.Range, fmt.Sprintf("service %q cannot have its replicas removed and get another image or volume in the same deployment", s.Name),
+			"Make the two changes in separate deployments. If the image tag now points to a newer image, first deploy that image with replicas.")
 	}
 }
 

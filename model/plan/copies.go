@@ -118,17 +118,17 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 	c, held := s.Custody.Get(state.CustodyKey(system, service, container))
 	switch {
 	case !held:
-		return "no service uses them any more", false
+		return "no service uses this data any more", false
 	case c.Attempt.From == node: // the take-over may yet fail
 		return "", false
 	case c.Node != node && c.From != node && c.Node != "":
-		return fmt.Sprintf("the service's data are on %s now", s.NodeName(c.Node)), false
+		return fmt.Sprintf("the service's data is on %s now", s.NodeName(c.Node)), false
 	case c.Node != node && c.From != node: // it is moving from another node
-		return "the service's data are moving to another node", false
+		return "the service's data is moving to another node", false
 	case len(instances) > 0 || s.AwaitsConversion(state.CustodyKey(system, service, container)):
 		return "", false // it must still be saved, or is needed if the move fails
 	}
-	return "it is not deployed", true
+	return "the service is not deployed", true
 }
 
 // rendezvous ranks a node for a service: the same on every machine, spread evenly, stable when nodes come and go.

@@ -27,13 +27,13 @@ func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 	switch {
 	case s.OnDemand == nil || c.in.Adapt:
 	case c.in.State.Version < 3:
-		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q cannot sleep yet: a node of the cluster runs an older release", s.Name),
-			"Upgrade all nodes first; isonomia members shows their releases.")
+		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q cannot use on_demand yet, because a node of the cluster runs an older release", s.Name),
+			"Upgrade all nodes first. To see the release of each node, run isonomia members.")
 	case s.OnDemand.TimeZone != "" && c.in.State.Version < timeZoneVersion:
-		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q has time_zone, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q sets time_zone, which not all nodes support yet", s.Name), upgradeHint)
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
-		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q binds its port itself, so connections cannot wait for it while it sleeps", s.Name),
-			`Give the program its port by self.port.NAME, in command or env, or a socket by listen = "fds" in the port block.`)
+		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q binds its port itself, so Isonomia cannot hold incoming connections while the service sleeps", s.Name),
+			`Pass the port to the program as self.port.NAME in command or env, or pass a socket with listen = "fds" in the port block.`)
 	}
 }
 
@@ -61,7 +61,7 @@ func (p *Plan) tellStored(s *state.State, wanted specs) (lines []string) {
 		if snap, ok := s.NewestSnapshot(r.CustodyKey(), nil); ok {
 			size = fmt.Sprintf(", %d MB now,", (snap.Size+1<<20-1)>>20)
 		}
-		lines = append(lines, fmt.Sprintf("while %s sleeps its data%s are a snapshot: a caller then waits until they are restored", r.Service, size))
+		lines = append(lines, fmt.Sprintf("while %s sleeps, its data%s is kept only as a snapshot, so the next client must wait until the data is restored", r.Service, size))
 	}
 	return lines
 }
@@ -70,15 +70,15 @@ func (p *Plan) tellStored(s *state.State, wanted specs) (lines []string) {
 func describeDemand(d *state.OnDemand) string {
 	switch {
 	case d == nil:
-		return "it runs always"
+		return "the service runs all the time"
 	case d.Schedule != "":
-		return fmt.Sprintf("it runs at %q, %s", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
+		return fmt.Sprintf("the service runs at %q, %s", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
 	case d.TimeZone != "":
-		return fmt.Sprintf("it runs every %s, %s", quantity.Duration(d.Every), d.TimeZone)
+		return fmt.Sprintf("the service runs every %s, %s", quantity.Duration(d.Every), d.TimeZone)
 	case d.Every > 0:
-		return fmt.Sprintf("it runs every %s", quantity.Duration(d.Every))
+		return fmt.Sprintf("the service runs every %s", quantity.Duration(d.Every))
 	}
-	text := fmt.Sprintf("it runs while it is called, and sleeps after %s", quantity.Duration(d.Idle))
+	text := fmt.Sprintf("the service starts when a client connects, and sleeps after %s without use", quantity.Duration(d.Idle))
 	if d.Stored {
 		text += ", with its data kept as a snapshot"
 	}

@@ -58,15 +58,15 @@ func DrillMembers(s *state.State, subject state.InstanceSpec) (members []state.I
 // gets only the data and secrets of services that it ran then and runs now.
 func WhyNoDrill(s, then *state.State, members []state.InstanceSpec, n state.Node) string {
 	if n.Down || n.Left || n.Removed {
-		return "it is down"
+		return "the node is down"
 	}
 	trust := TrustIn(config.ParseKnown, s)
 	for _, r := range members {
 		if couldReadThen := n.Server || r.Node == n.ID; !couldReadThen || !trust.Allows(n.ID, r.CustodyKey(), HoldTestRestore) {
-			return fmt.Sprintf("it is a worker, and may not have the data and secrets of %s", r.Service)
+			return fmt.Sprintf("the node is a worker, and is not allowed to receive the data and secrets of %s", r.Service)
 		}
 		if arch := then.Nodes.At(r.Node).Attributes[state.AttrArch]; (types.Runs(r.Spec.Type) || r.IsImageServer()) && arch != "" && arch != n.Attributes[state.AttrArch] {
-			return fmt.Sprintf("%s is for the architecture %s", r.Service, arch)
+			return fmt.Sprintf("%s needs the CPU architecture %s", r.Service, arch)
 		}
 	}
 	return n.TakesNothingNew()

@@ -38,7 +38,7 @@ func ScopeOfDrill(then *state.State, subject state.InstanceSpec, services []stri
 			continue
 		}
 		if isIdle(r) {
-			idle[service] = "it did not run at the time of the backup"
+			idle[service] = "the service was not running at the time of the backup"
 		}
 		switch isJob := r.Spec.Type == types.Job || r.IsJob(); {
 		case r.Managed:
@@ -50,7 +50,7 @@ func ScopeOfDrill(then *state.State, subject state.InstanceSpec, services []stri
 	for _, r := range slices.Concat([]state.InstanceSpec{subject}, stores, programs) {
 		members, unconfined := DrillMembers(then, r)
 		for _, service := range unconfined {
-			d.LeftOut[service] = "it cannot be cut off from production"
+			d.LeftOut[service] = "the service cannot be isolated from production"
 		}
 		if Verifiable(r.Spec.Type) || r.Key == subject.Key {
 			d.parts = append(d.parts, drillPart{r.Service, members})
@@ -129,7 +129,7 @@ func (d DrillScope) Without(reasons map[string]string) DrillScope {
 	return d.filter(func(service string, _, added []state.InstanceSpec) string {
 		for _, r := range added {
 			if why := reasons[r.Service]; why != "" && reasons[service] == "" {
-				return "it needs " + r.Service
+				return "the service needs " + r.Service
 			}
 		}
 		return reasons[service]
@@ -168,7 +168,7 @@ func (d DrillScope) Within(room DrillRoom) DrillScope {
 }
 
 func (room DrillRoom) shortage(members []state.InstanceSpec) string {
-	const short = "with it the drill needs %d MiB of %s, and %s can spare %d"
+	const short = "with this service, the restore drill needs %d MiB of %s, but %s has only %d MiB available"
 	var disk, memory int64
 	counted := map[string]bool{}
 	for _, r := range members {

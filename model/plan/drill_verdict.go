@@ -89,7 +89,7 @@ func JudgeDrill(s *state.State, scope DrillScope, found DrillFindings) DrillOutc
 			out.Stores = append(out.Stores, store)
 		case !scope.instance(store).Managed || out.LeftOut[store] != "":
 		case untested[verifier]:
-			out.LeftOut[store] = "it needs " + verifier
+			out.LeftOut[store] = "the service needs " + verifier
 		default:
 			out.Stores = append(out.Stores, store)
 		}
@@ -154,22 +154,22 @@ func (j *drillJudge) excuse(f DrillFault) (_ string, excused bool) {
 	case f.Kind == DrillDamaged, j.hasWorked(f.Service):
 		return "", false
 	case len(lacking) > 0:
-		return "it may need " + strings.Join(lacking, ", ") + ", which the drill left out: ", true
+		return "the service may need " + strings.Join(lacking, ", ") + ", which the restore drill left out: ", true
 	case j.isEssential(f):
 		return "", false
 	case j.isExempt(f.Service):
-		return "it has not worked in any drill yet: ", true
+		return "the service has not worked in any restore drill yet: ", true
 	case !f.Program:
 		return "", false
 	case j.Outside != "" && f.Kind != DrillNotVerified: // a verify command is written for the sandbox
-		return fmt.Sprintf("it may need %.100s, which a drill cannot reach: ", j.Outside), true
+		return fmt.Sprintf("the service may need %.100s, which a restore drill cannot reach: ", j.Outside), true
 	case len(j.empty) > 0:
-		return "it may need the data of " + strings.Join(j.empty, ", ") + ": ", true
+		return "the service may need the data of " + strings.Join(j.empty, ", ") + ": ", true
 	case f.Kind == DrillNotVerified:
 		return "", false
 	}
 	spec := j.instance(f.Service).Spec
-	return "it is meant to run once: ", spec.Launch.Supervision.Restart == state.RestartNo && len(spec.Ports) == 0
+	return "the service is meant to run only once: ", spec.Launch.Supervision.Restart == state.RestartNo && len(spec.Ports) == 0
 }
 
 // mayLack returns the absent services that could have caused a fault. Its own dependents could not.

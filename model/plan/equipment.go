@@ -121,7 +121,7 @@ func StrandedServices(s *state.State, needs []Equipment) (all []Stranded) {
 
 // Message says what is wrong.
 func (x Stranded) Message() string {
-	return strings.Join(x.Services, ", ") + " cannot fail over: all nodes but " + x.Node + " lack a program"
+	return strings.Join(x.Services, ", ") + " cannot fail over: all nodes except " + x.Node + " lack a required program"
 }
 
 // Warning is the Message and what to do.

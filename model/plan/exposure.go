@@ -42,10 +42,10 @@ func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 		}
 	}
 	if len(open) > 0 {
-		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, which may have clients in the cluster only; write expose = "cluster", or "public" if that is meant`, shortList(open)))
+		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, although all clients may be inside the cluster; set expose = "cluster" to close the port, or "public" to confirm that it is public`, shortList(open)))
 	}
 	if len(unscraped) > 0 {
-		warnings = append(warnings, fmt.Sprintf("a Prometheus outside this system cannot scrape %s from another machine; name its system in allow, or serve the metrics on a public port", shortList(unscraped)))
+		warnings = append(warnings, fmt.Sprintf("a Prometheus outside this system cannot scrape %s from another machine; add the system of that Prometheus to allow, or serve the metrics on a public port", shortList(unscraped)))
 	}
 	return warnings
 }
@@ -85,11 +85,11 @@ func (p *Plan) tellUnclosed(s *state.State, wanted specs) (warnings []string) {
 	}
 	for _, node := range state.SortedKeys(byNode) {
 		slices.Sort(byNode[node])
-		what := "ports without root and BPF"
+		what := "ports, because its agent lacks root or BPF"
 		if n, _ := s.NodeByName(node); n.Redirects() {
 			what = "the ports of systemd units"
 		}
-		warnings = append(warnings, fmt.Sprintf("node %s cannot close %s, so only a firewall keeps strangers from %s", node, what, shortList(slices.Compact(byNode[node]))))
+		warnings = append(warnings, fmt.Sprintf("node %s cannot close %s, so only a firewall can block outside access to %s", node, what, shortList(slices.Compact(byNode[node]))))
 	}
 	return warnings
 }

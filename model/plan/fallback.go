@@ -64,7 +64,7 @@ func (p *Plan) describeTimeline(s *state.State, old, r state.InstanceSpec) strin
 	switch c := s.Custody.At(r.CustodyKey()); {
 	case c.Timeline != r.Spec.Timeline:
 	case s.Replication.At(r.CustodyKey()).Forks:
-		return "commits that this copy lacks are lost"
+		return "commits that are missing from the promoted replica are lost"
 	case c.TakingOver():
 		return describeAttempt(s, r.CustodyKey())
 	case c.Node != "" && state.Abandoned(s, old):
@@ -84,7 +84,7 @@ func (c *composer) followFallBacks() {
 			continue
 		}
 		held := c.in.State.Custody.At(state.CustodyKey(c.in.System, s.Name, s.Type))
-		to, why := held.Node, "it stood in for "+c.in.State.NodeName(held.Node)
+		to, why := held.Node, "it was a temporary replacement for the instance on "+c.in.State.NodeName(held.Node)
 		if to == "" {
 			to, why = held.Attempt.To, "the take-over failed there"
 		}

@@ -51,11 +51,11 @@ func (c *composer) portConflict(s *config.Service, id string) string {
 func (c *composer) takenPort(s *config.Service, numbers []int, id string) string {
 	for _, n := range numbers {
 		if by, taken := state.IngressAt(c.in.State, c.in.System, c.ingresses, state.Reservation{Resource: "ports", Number: n, Node: id}); taken {
-			return fmt.Sprintf("its port %d is taken by ingress %s", n, by.Ingress)
+			return fmt.Sprintf("the service's port %d is taken by ingress %s", n, by.Ingress)
 		}
 		for _, r := range c.in.State.NumberHolders("ports", n, id) {
 			if r.System != c.in.System || r.Service != s.Name {
-				return fmt.Sprintf("its port %d is taken by %s", n, holder(r))
+				return fmt.Sprintf("the service's port %d is taken by %s", n, holder(r))
 			}
 		}
 	}

@@ -157,7 +157,7 @@ func (p *Plan) tellRelays(s *state.State, wanted specs) (warnings []string) {
 		}
 	}
 	for _, node := range state.SortedKeys(byNode) {
-		warnings = append(warnings, fmt.Sprintf("%s keeps its published ports open, and relays them while it is up: %s", node, shortList(byNode[node])))
+		warnings = append(warnings, fmt.Sprintf("node %s keeps these published ports open, and while it is up it relays their connections to the service's new node: %s", node, shortList(byNode[node])))
 	}
 	return warnings
 }
@@ -176,7 +176,7 @@ func (p *Plan) tellFormerPorts(s *state.State) (warnings []string) {
 			}
 		}
 		if taker != "" {
-			warnings = append(warnings, fmt.Sprintf("port %d on %s leads to %s of system %s, which ran there, and will lead to %s instead; to keep it, choose another number or node",
+			warnings = append(warnings, fmt.Sprintf("port %d on %s still forwards to %s of system %s, which used to run on that node, and will lead to %s instead; to keep the forwarding, choose another port number or node",
 				former.Number, s.NodeName(former.Node), former.Service, former.System, taker))
 		}
 	}

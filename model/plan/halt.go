@@ -57,9 +57,9 @@ func (c *composer) wake(services []*config.Service) {
 // halt records that an existing instance is stopped, or started again.
 func (p *Plan) halt(r state.InstanceSpec) {
 	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
-	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it was stopped, and starts again"}}
+	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the service was stopped, and starts again"}}
 	if r.Halted != "" {
-		c.Action, c.Reasons = ActStop, []string{"it stays stopped until it is started"}
+		c.Action, c.Reasons = ActStop, []string{"the service stays stopped until you start it"}
 	}
 	p.Changes = append(p.Changes, c)
 }
@@ -110,7 +110,7 @@ func Scaling(parse config.Parser, s *state.State, in state.Intent, service strin
 		return Plan{}, diags
 	}
 	if d := m.Service(service); d != nil && n > 1 && (d.State != nil && d.State.Managed || d.Exclusive != nil && *d.Exclusive) {
-		return Plan{}, config.Diagnostics{config.Problem(d.Range, fmt.Sprintf("service %q can have one instance only", service), "A service that has managed state, or is exclusive, has one instance.")}
+		return Plan{}, config.Diagnostics{config.Problem(d.Range, fmt.Sprintf("service %q can have only one instance", service), "A service is limited to one instance if it has managed data (which Isonomia snapshots and moves) or is exclusive.")}
 	}
 	in.Scaled = WithCount(in.Scaled, service, n)
 	manifest, diags := composeParsed(s, in, m).Run()
@@ -119,7 +119,7 @@ func Scaling(parse config.Parser, s *state.State, in state.Intent, service strin
 	}
 	if have := len(instancesOf(manifest, service)); have < n {
 		return Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
-			"That number counts nodes; per_node in the model gives each more instances. isonomia plan --explain says which nodes may not run it, and why.")}
+			"Scaling sets the number of nodes that run the service. For more instances on each node, set per_node in the model. To see which nodes cannot run the service and why, run isonomia plan --explain.")}
 	}
 	return adjustment(s, in, manifest), nil
 }

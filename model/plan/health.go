@@ -81,12 +81,12 @@ func hasNeverRun(s *state.State, system string) bool {
 // checkSupervision refuses what nodes of an earlier release would ignore.
 func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
 	if spec.Launch.Database != "" && c.in.State.Version < state.EngineVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has database, which not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q sets database, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	h := s.Health
 	isNew := h != nil && (h.Retries > 0 || h.StartPeriod > 0 || h.Command == nil && spec.Health.Inherits())
 	shapesRequest := h != nil && h.Request != nil
 	if version := c.in.State.Version; (isNew || spec.Launch.Supervision != state.Supervision{}) && version < state.SupervisionVersion || shapesRequest && version < state.VisitVersion {
-		c.fail(s.Range, fmt.Sprintf("service %q has restart, notify_access or a setting of health that not all nodes support yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q uses restart, notify_access or a health check setting that not all nodes support yet", s.Name), upgradeHint)
 	}
 }

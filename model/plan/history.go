@@ -66,7 +66,7 @@ func pastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) C
 	case !sameJSON(old.Spec.Schema, r.Spec.Schema):
 		c.Reasons = []string{"its schema changed"}
 	case old.Spec.Timeline != r.Spec.Timeline:
-		c.Reasons = []string{"it continues with other data"}
+		c.Reasons = []string{"the service continues with different data, for example from a snapshot"}
 	}
 	before.Spec.Timeline = r.Spec.Timeline
 	dependencies := specs{}

@@ -66,7 +66,7 @@ func (c *composer) returnHome(s *config.Service, spare *state.Instance) {
 	for _, m := range c.placedWith(s) {
 		if i := slices.Index(c.previous[m.Name], spare.Node); i >= 0 {
 			c.previous[m.Name][i] = spare.Home
-			c.moved[movedKey(m.Name, spare.Node)] = "it stood in for " + c.in.State.NodeName(spare.Home) + ", which is back"
+			c.moved[movedKey(m.Name, spare.Node)] = "it was a temporary replacement for the instance on " + c.in.State.NodeName(spare.Home) + ", which is online again"
 		}
 	}
 }

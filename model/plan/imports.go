@@ -80,14 +80,14 @@ func ImportReturns(s *state.State, system string, m *config.Model, imports map[s
 	for _, name := range state.SortedKeys(imports) {
 		holder := m.VolumeHolder(name)
 		if holder == nil || !isManaged(holder) {
-			return nil, fmt.Errorf("%.80q is no volume of this model", name)
+			return nil, fmt.Errorf("%.80q is not a volume of this project or model", name)
 		}
 		_, deployed := wantedOf(s, system, holder.Name)
 		switch _, kept := s.SnapshotByID(state.CustodyKey(system, holder.Name, holder.Type), imports[name]); {
 		case deployed || VolumeStandings(s, system)[name] == VolumeDeployed:
-			return nil, fmt.Errorf("%s is deployed, and no import replaces data that are in use", name)
+			return nil, fmt.Errorf("%s is already deployed, and an import cannot replace data that is in use", name)
 		case !kept && imports[name] != ComingImport:
-			return nil, fmt.Errorf("the import for %s is gone", name)
+			return nil, fmt.Errorf("the imported data for %s no longer exists", name)
 		}
 		returns = append(returns, state.Return{Service: holder.Name, Container: holder.Type, Snapshot: imports[name],
 			Timeline: fmt.Sprintf(importTimeline, s.Systems.At(system).Generation+1)})
@@ -102,9 +102,9 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 	returns := slices.ContainsFunc(p.Returns, func(x state.Return) bool { return x.Service == r.Service && x.Snapshot != "" })
 	switch {
 	case isImport && kept:
-		return "it begins with the imported data; those that it had are kept as a snapshot"
+		return "the service starts with the imported data; its previous data is kept as a snapshot"
 	case isImport:
-		return "it begins with the imported data"
+		return "the service starts with the imported data"
 	case returns:
 		return describeReturn(s, r, p.Returns)
 	case s.ConversionSource(r) != "":
@@ -113,10 +113,10 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 	case !r.Managed || !kept:
 		return "it is new"
 	case s.IsLost(r.CustodyKey()):
-		return fmt.Sprintf("its data were lost with %s, so it waits for isonomia restore %s, with a snapshot or --empty", s.NodeName(held.LostWith), r.Service)
+		return fmt.Sprintf("the service's data was lost with node %s, so the service waits until you run isonomia restore %s, with a snapshot or --empty", s.NodeName(held.LostWith), r.Service)
 	}
 	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
-		return fmt.Sprintf("it starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))
+		return fmt.Sprintf("the service starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))
 	}
-	return "it starts with the data that it has on " + s.NodeName(held.Node)
+	return "the service starts with its existing data on " + s.NodeName(held.Node)
 }

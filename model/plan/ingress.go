@@ -72,7 +72,7 @@ func (c *composer) checkIngresses() {
 			return
 		}
 		if s.Version < state.AddressVersion && (in.DNS != nil || len(in.Floating) > 0) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s has dns or floating_addresses, which not all nodes support yet", in.Name()), upgradeHint)
+			c.fail(in.Range, fmt.Sprintf("ingress %s sets dns or floating_addresses, which not all nodes support yet", in.Name()), upgradeHint)
 			return
 		}
 		if s.Version < state.ProxyOptionsVersion && in.HasProxyOptions() {
@@ -80,14 +80,14 @@ func (c *composer) checkIngresses() {
 			return
 		}
 		if s.Version < state.ApplicationVersion && slices.ContainsFunc(in.Paths, shieldsService) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s has buffer_uploads or max_requests, which not all nodes support yet", in.Name()), upgradeHint)
+			c.fail(in.Range, fmt.Sprintf("ingress %s sets buffer_uploads or max_requests, which not all nodes support yet", in.Name()), upgradeHint)
 			return
 		}
 		c.checkUpstreams(in)
 		c.checkFileRoots(in)
 		for _, name := range in.Nodes {
 			if !slices.Contains(members, name) && !c.hopeless() {
-				c.fail(in.Range, fmt.Sprintf("ingress %s names node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
+				c.fail(in.Range, fmt.Sprintf("ingress %s lists node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
 			}
 		}
 		for _, name := range in.Secrets() {
@@ -117,12 +117,12 @@ func (c *composer) checkUpstreams(in config.Ingress) {
 		for _, p := range in.Paths {
 			switch _, address := serving.Outward(c.in.State, n, networks, p); {
 			case serving.MayNameLogin(p, address):
-				c.fail(in.Range, fmt.Sprintf("ingress %s asks %s, and no single service in the networks of this system has that name", in.Name(), address),
-					fmt.Sprintf("Deploy the login service first, and join its network. If two have the name, write SERVICE.SYSTEM.internal. A server outside the cluster needs the agents' --allow-upstream %s.", address))
+				c.fail(in.Range, fmt.Sprintf("ingress %s checks logins at %s, but that name matches either no service or several services in the networks of this system", in.Name(), address),
+					fmt.Sprintf("Deploy the login service first, and join its network. If two services have the same name, write SERVICE.SYSTEM.internal. For a server outside the cluster, start the agents with --allow-upstream %s.", address))
 				return
 			case address != "":
-				c.fail(in.Range, fmt.Sprintf("node %s does not allow ingress %s to lead to %s", n.Name, in.Name(), address),
-					fmt.Sprintf("Start the agent of each serving node with --allow-upstream %s, or name other nodes in the ingress.", address))
+				c.fail(in.Range, fmt.Sprintf("node %s does not allow ingress %s to forward requests to %s", n.Name, in.Name(), address),
+					fmt.Sprintf("Start the agent of each node that serves the ingress with --allow-upstream %s, or list other nodes in the ingress.", address))
 				return
 			}
 		}
@@ -143,8 +143,8 @@ func (c *composer) checkFileRoots(in config.Ingress) {
 		}
 		wasPublic := slices.ContainsFunc(c.in.State.Systems.At(c.in.System).WantedIngresses(), func(o state.Ingress) bool { return slices.ContainsFunc(o.Paths, covers) })
 		if deployed && !wasPublic && !slices.Contains(SortedValues(c.in.Packages), old.Spec.Package) {
-			c.fail(in.Range, fmt.Sprintf("ingress %s publishes more of the package %s, which changes too: its old files could be seen meanwhile", in.Name(), name),
-				"Deploy the package first, or give it another name.")
+			c.fail(in.Range, fmt.Sprintf("ingress %s publishes an additional directory of the package %s, which changes in the same deployment: old files in that directory could be public for a short time", in.Name(), name),
+				"Deploy the new package first and change the ingress afterwards, or give the package another name.")
 		}
 	}
 }
@@ -156,7 +156,7 @@ func tellMissingFiles(s *state.State, m Manifest) (warnings []string) {
 			for id, n := range s.Nodes.All() {
 				serves := s.IsMember(id) && in.ServedBy(n) && !n.Down && !n.Draining
 				if serves && !slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool { return r.Service == b.Service && r.Node == id }) {
-					warnings = append(warnings, fmt.Sprintf("node %s serves %s, but does not get the files of %s: name other nodes in the ingress", n.Name, in.Name(), b.Service))
+					warnings = append(warnings, fmt.Sprintf("node %s serves the ingress %s, but does not get the files of %s: list other nodes in the ingress", n.Name, in.Name(), b.Service))
 				}
 			}
 		}
@@ -171,14 +171,14 @@ func ingressConflicts(s *state.State, system string, model *config.Model, m Mani
 	if !found {
 		return nil
 	}
-	at, hint := config.NoRange, "Give the service another port and publish it with an ingress, or keep them apart with the ingress's attribute nodes."
+	at, hint := config.NoRange, "Give the service another port and publish it through an ingress, or use the ingress's attribute nodes to run the ingress on other nodes than the service."
 	if i := slices.IndexFunc(model.Ingresses, func(in config.Ingress) bool { return in.Name() == c.Ingress }); i >= 0 {
 		at = model.Ingresses[i].Range
 	} else if service := model.Service(c.Port.Service); service != nil {
 		at = service.Range
 	}
 	if c.Host != "" {
-		hint = fmt.Sprintf("Deploy %s without it first. Systems that share a model need hosts = [var.host], and a label without a dot.", c.Owner)
+		hint = fmt.Sprintf("First deploy %s without this host name. If several systems share one model, use hosts = [var.host] and an ingress label without a dot.", c.Owner)
 	}
 	return config.Diagnostics{config.Problem(at, c.Describe(s), hint)}
 }
@@ -190,25 +190,25 @@ func (p *Plan) tellIngresses(s *state.State) (warnings []string) {
 		for _, host := range in.Hosts {
 			_, domain, _ := strings.Cut(host, ".")
 			if owner := s.HostOwner("*." + domain); owner != "" && owner != p.System && s.HostOwner(host) == "" {
-				warn("%s takes its requests away from *.%s of system %s", host, domain, owner)
+				warn("requests for %s will go to this system, and no longer to *.%s of system %s", host, domain, owner)
 			}
 		}
 		for _, path := range in.Paths {
 			host, _, _ := strings.Cut(strings.TrimPrefix(path.Redirect, "https://"), "/")
 			certificate, isOrdered := s.Certificates.Get(host)
 			if owner := s.HostOwner(host); owner != "" && owner != p.System && isOrdered && certificate.Issued.Chain == "" {
-				warn("%s redirects to %s of system %s, which has no certificate yet: its visitors get an error until then", in.Name(), host, owner)
+				warn("%s redirects to %s of system %s, which has no certificate yet: clients get an error until the certificate is issued", in.Name(), host, owner)
 			}
 		}
 		if len(in.Nodes) > 0 && !slices.ContainsFunc(in.Nodes, func(name string) bool { _, member := s.NodeByName(name); return member }) {
-			warn("no node serves %s: its attribute nodes names no member", in.Name())
+			warn("no node serves the ingress %s, because its attribute nodes lists no member of the cluster", in.Name())
 		}
 		if in.TLS.Mode == state.TLSOff && len(in.TrustedProxies) == 0 && in.HasPasswords() {
-			warn("%s asks for passwords without TLS, so they can be read on the way", in.Name())
+			warn("the ingress %s asks for passwords without TLS, so the passwords can be read on the network", in.Name())
 		}
 		for _, name := range in.Secrets() {
 			if !s.Secrets.Has(state.SecretKey(p.System, name)) && p.Base > 0 { // a recovery brings its secrets later
-				warn("%s needs a secret that was removed: isonomia secret set %s", in.Name(), name)
+				warn("the ingress %s needs a secret that was removed. To set the secret again: isonomia secret set %s", in.Name(), name)
 			}
 		}
 	}

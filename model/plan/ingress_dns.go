@@ -19,7 +19,7 @@ func (p *Plan) tellSteering(s *state.State) (warnings []string) {
 	for _, in := range p.Ingresses {
 		for _, ip := range in.Floating {
 			if !s.Addresses.At(ip).FloatsFor(p.System) {
-				warnings = append(warnings, fmt.Sprintf("%s gets its floating address once an admin allows it: isonomia addresses add %s --floating", in.Name(), ip))
+				warnings = append(warnings, fmt.Sprintf("the ingress %s gets its floating address only after an admin allows that address: isonomia addresses add %s --floating", in.Name(), ip))
 			}
 		}
 		for _, host := range in.Hosts {
@@ -31,7 +31,7 @@ func (p *Plan) tellSteering(s *state.State) (warnings []string) {
 	}
 	for _, k := range serving.KeptHosts(s) {
 		if k.System == p.System && len(p.IngressChanges) > 0 && !kept[k.Host] {
-			warnings = append(warnings, fmt.Sprintf("the DNS records of %s stay as they are, and no longer follow the nodes", k.Host))
+			warnings = append(warnings, fmt.Sprintf("the DNS records of %s stay as they are, and are no longer updated when nodes fail or change", k.Host))
 		}
 	}
 	return warnings
@@ -58,10 +58,10 @@ func tellRecords(s *state.State, system string, in state.Ingress) (warnings []st
 		}
 	}
 	if len(private) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the DNS records of %s get the private addresses of %s. For visitors from the internet: %s", in.Name(), someNames(private), remedy))
+		warnings = append(warnings, fmt.Sprintf("the DNS records of %s will contain the private addresses of %s. To set public addresses for clients on the internet: %s", in.Name(), someNames(private), remedy))
 	}
 	if len(absent) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the DNS records of %s leave out %s, until an admin states where visitors reach them: %s", in.Name(), someNames(absent), remedy))
+		warnings = append(warnings, fmt.Sprintf("the DNS records of %s leave out %s until an admin sets an address at which clients can reach each of these nodes: %s", in.Name(), someNames(absent), remedy))
 	}
 	return warnings
 }

@@ -114,7 +114,7 @@ func awaitsPromotion(s *state.State, r state.Instance) bool {
 
 // DescribeOrphanedJob says what became of such a job if no node could run it.
 func DescribeOrphanedJob(service string) string {
-	return service + " did not run, because it or a service that it needs lost its node first"
+	return service + " did not run, because the node of the job, or of a service that the job needs, became unavailable"
 }
 
 // isAbandonedRun reports whether an orphaned job may be dropped. That of a deployment may not: services would start without it.
@@ -127,7 +127,7 @@ func isAbandonedRun(s *state.State, r state.Instance) bool {
 func refuseJobs(c *composer) {
 	for _, s := range c.services {
 		if s.Type == types.Job {
-			c.fail(s.Range, "service "+s.Name+" is a job, which not all nodes know yet", upgradeHint)
+			c.fail(s.Range, "service "+s.Name+" is a job, which not all nodes support yet", upgradeHint)
 		}
 	}
 }

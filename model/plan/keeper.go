@@ -22,7 +22,7 @@ func needsCurrentKeeper(s *config.Service) bool {
 
 // oldKeeper is the reason that plans give for what a node's keeper cannot do.
 func oldKeeper(node string) string {
-	return "its keeper is too old (isonomia upgrade-keeper " + node + ")"
+	return "the node's keeper process is too old (isonomia upgrade-keeper " + node + ")"
 }
 
 // bindsItself reports whether r must listen on its addresses itself, because its node's keeper cannot hold them. After

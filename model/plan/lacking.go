@@ -33,9 +33,9 @@ func lacking(c *composer, typ string) map[string]string {
 		switch {
 		case slices.ContainsFunc(slices.Collect(maps.Keys(c.info[id].Containers[typ])), isPlace):
 		case n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, typ):
-			out[id] = fmt.Sprintf("it does not have the programs that type %q needs", typ)
+			out[id] = fmt.Sprintf("the node does not have the programs that type %q needs", typ)
 		case served && !announces(n, state.AttrServers, typ):
-			out[id] = fmt.Sprintf("it has no server for type %q", typ)
+			out[id] = fmt.Sprintf("the node has no server for type %q", typ)
 		}
 	}
 	c.lacking[typ] = out

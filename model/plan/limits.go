@@ -19,7 +19,7 @@ const (
 	maxProblems  = 100         // that are reported at once
 )
 
-const largeHint = "Put large data into a package, and give the program the path of the file."
+const largeHint = "Put large data into a file in a package, and pass the path of that file to the program."
 
 // usage is what the instances of a composition take so far.
 type usage struct {
@@ -36,12 +36,12 @@ func (c *composer) hopeless() bool {
 // problems returns the diagnostics, at most maxProblems and a note.
 func (c *composer) problems() config.Diagnostics {
 	if err := c.used.steps.Err(); err != nil { // other problems may only follow from it
-		return config.Diagnostics{config.Problem(config.NoRange, err.Error(), "Compute less for each instance, or split the model into several systems.")}
+		return config.Diagnostics{config.Problem(config.NoRange, err.Error(), "Simplify the expressions that are evaluated for each instance, or split the model into several systems.")}
 	}
 	if len(c.diags) <= maxProblems {
 		return c.diags
 	}
-	return append(c.diags[:maxProblems], config.Problem(config.NoRange, "there are more problems", "Correct those above first; many of the others may come from them."))
+	return append(c.diags[:maxProblems], config.Problem(config.NoRange, "there are more problems, which are not shown", "Correct the problems above first, because they may be the cause of the others."))
 }
 
 // checkLimits refuses an instance that could never be stored or started. An adaptation is not refused: that would keep
@@ -54,10 +54,10 @@ func (c *composer) checkLimits(s *config.Service, r state.InstanceSpec) {
 	if problem := unstartable(r); problem != "" {
 		c.fail(s.Range, fmt.Sprintf("service %q cannot be started: %s", s.Name, problem), largeHint)
 	} else if size > maxInstance {
-		c.fail(s.Range, fmt.Sprintf("the values of service %q have %d bytes as JSON; the limit is %d", s.Name, size, maxInstance), largeHint)
+		c.fail(s.Range, fmt.Sprintf("the configuration of service %q takes %d bytes as JSON; the limit is %d", s.Name, size, maxInstance), largeHint)
 	}
 	if c.used.bytes += size; c.used.bytes > maxManifest {
-		c.fail(s.Range, fmt.Sprintf("the values of all instances have more than %d MiB", maxManifest>>20), largeHint)
+		c.fail(s.Range, fmt.Sprintf("the configuration of all instances together takes more than %d MiB", maxManifest>>20), largeHint)
 	}
 	if s.Type != types.Process || r.OnDemand != nil {
 		return
@@ -78,11 +78,11 @@ func unstartable(r state.InstanceSpec) string {
 	}
 	for _, command := range commands {
 		if len(command) > maxWords {
-			return fmt.Sprintf("a command has %d words; the limit is %d", len(command), maxWords)
+			return fmt.Sprintf("a command has %d arguments; the limit is %d", len(command), maxWords)
 		}
 		for i, word := range command {
 			if len(word) > maxWord {
-				return fmt.Sprintf("argument %d of %.40q has %d bytes; Linux takes %d", i, command[0], len(word), maxWord)
+				return fmt.Sprintf("argument %d of %.40q has %d bytes; Linux accepts at most %d", i, command[0], len(word), maxWord)
 			}
 		}
 	}
@@ -91,7 +91,7 @@ func unstartable(r state.InstanceSpec) string {
 	}
 	for _, name := range state.SortedKeys(env) {
 		if size := len(name) + len("=") + len(env[name]); size > maxWord {
-			return fmt.Sprintf("the environment variable %.40q has %d bytes with its name; Linux takes %d", name, size, maxWord)
+			return fmt.Sprintf("the environment variable %.40q has %d bytes including its name; Linux accepts at most %d", name, size, maxWord)
 		}
 	}
 	return ""

@@ -48,15 +48,15 @@ func (u localUse) String() string {
 // wayOut ends a hint with how the two services could be on different nodes.
 func (u localUse) wayOut() string {
 	if u.closed {
-		return `give the port expose = "public".`
+		return `set expose = "public" on the port.`
 	}
 	if u.target.IsMirror() {
-		return "do without mirror: all mirrored data of a system share one node."
+		return "remove the setting mirror, because all mirrored data of a system must be on the same node."
 	}
 	if u.target.Type == types.Volume {
-		return "do without the volume, which is on one node. Several instances can share it there, with per_node and exclusive = false."
+		return "remove the volume, which exists on only one node. Several instances can share the volume on that node if you set per_node and exclusive = false."
 	}
-	return "do not use an output that is valid on one node only."
+	return "do not use an output that is valid on only one node."
 }
 
 // localUses returns a service's uses of local outputs, one for each service that it uses.
@@ -177,14 +177,14 @@ func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
 	}
 	where := func(host string) string {
 		if host == "" {
-			return "a server of its node"
+			return "the node's own database server"
 		}
 		return fmt.Sprintf("service %q", host)
 	}
 	for _, old := range in.State.ServiceInstances(in.System, s.Name) {
 		if !old.Obsolete && old.Managed && old.Carrier == "" && old.Guest != s.Container && old.Container == s.Type {
-			return fmt.Sprintf("the data of service %q are in %s, and it is to be in %s", s.Name, where(old.Guest), where(s.Container)),
-				fmt.Sprintf("Take a snapshot (isonomia snapshot %s), deploy the service under another name, and restore the snapshot there.", s.Name)
+			return fmt.Sprintf("the data of service %q is in %s, but the model now puts the service in %s", s.Name, where(old.Guest), where(s.Container)),
+				fmt.Sprintf("Take a snapshot (isonomia snapshot %s), deploy the service under another name, and restore the snapshot into the new service.", s.Name)
 		}
 	}
 	return "", ""
@@ -199,20 +199,20 @@ func (c *composer) apart(g *group) {
 			break
 		}
 	}
-	summary := fmt.Sprintf("no node may run both service %q and service %q, of which it uses %s", u.service.Name, u.target.Name, u)
+	summary := fmt.Sprintf("no node may run both service %q and service %q, which must share a node because the first uses %s of the second", u.service.Name, u.target.Name, u)
 	if c.in.Adapt {
-		c.warn("%s; they wait for a node", summary)
+		c.warn("%s; both services wait for a suitable node", summary)
 		return
 	}
-	d := config.Problem(u.at, summary, "Pin both to the same node, or "+u.wayOut())
-	d.Detail = fmt.Sprintf("%s is valid only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
+	d := config.Problem(u.at, summary, "Pin both services to the same node, or "+u.wayOut())
+	d.Detail = fmt.Sprintf("%s is available only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
 		u.service.Name, c.in.nodeNames(c.fitting(u.service)), u.target.Name, c.in.nodeNames(c.fitting(u.target)))
 	if len(g.members) > 2 {
 		var all []string
 		for _, s := range g.members {
 			all = append(all, s.Name)
 		}
-		d.Detail += " All of these must be on one node: " + strings.Join(all, ", ") + "."
+		d.Detail += " All of these services must be on the same node: " + strings.Join(all, ", ") + "."
 	}
 	d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}
 	c.diags = append(c.diags, d)
@@ -252,13 +252,13 @@ func (c *composer) checkUse(u localUse) {
 			c.warn("%s waits for %s on %s", u.service.Name, u.target.Name, n.Name)
 			continue
 		case !slices.Contains(c.where[u.target.Name], id):
-			d := config.Problem(u.at, fmt.Sprintf("service %q would be on %s, where there is no %q, of which it uses %s", u.service.Name, n.Name, u.target.Name, u),
-				"Give both as many instances, or "+u.wayOut())
-			d.Detail = fmt.Sprintf("%s is valid only on the node of %s.", u, u.target.Name)
+			d := config.Problem(u.at, fmt.Sprintf("service %q would run on %s, where %q does not run, but uses %s of that service", u.service.Name, n.Name, u.target.Name, u),
+				"Give both services the same number of instances, or "+u.wayOut())
+			d.Detail = fmt.Sprintf("%s is available only on the node of %s.", u, u.target.Name)
 			d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}
 			c.diags = append(c.diags, d)
 		case n.Attributes[state.DataAttribute] == "" && needsData(u.target.Type, u.output):
-			c.fail(u.at, fmt.Sprintf("%s is not known: node %s has not announced its data directory", u, n.Name), "Upgrade the agent there, or wait until it has been heard.")
+			c.fail(u.at, fmt.Sprintf("the value of %s is not known, because node %s has not announced its data directory", u, n.Name), "Upgrade the agent on that node, or wait until the node has connected to the cluster.")
 		}
 		stay = append(stay, id)
 	}

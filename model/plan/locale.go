@@ -15,9 +15,9 @@ func checkLocale(c *composer, s *config.Service, r state.InstanceSpec) {
 		return
 	}
 	if !types.IsLocale(locale) {
-		c.fail(s.Range, fmt.Sprintf("service %q has %s = %.40q, which names none", s.Name, types.Locale, locale),
+		c.fail(s.Range, fmt.Sprintf("service %q has %s = %.40q, which is not a valid locale name", s.Name, types.Locale, locale),
 			`Write a language tag for ICU, such as "de-DE", or a locale of the machine, such as "de_DE.UTF-8".`)
 	} else if c.in.State.Custody.Has(r.CustodyKey()) && types.Locale.In(newestOf(c.in.State, r.CustodyKey()).Spec.Settings) != locale {
-		c.warn("the database of %s exists, and keeps its locale: %s counts from an import of a plain pg_dump on", s.Name, locale)
+		c.warn("the database of %s already exists, and keeps its locale: %s takes effect only after you import a plain-text pg_dump", s.Name, locale)
 	}
 }

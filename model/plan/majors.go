@@ -41,17 +41,17 @@ func (c *composer) chooseVersions() {
 		case s.Version > v.data:
 			c.upgrade(s, v)
 		case c.in.Adapt:
-			c.warn("%s stays at PostgreSQL %d, which its data have; isonomia rollback --with-state brings back those of %d", s.Name, v.data, s.Version)
+			c.warn("%s stays at PostgreSQL %d, the version of its data; isonomia rollback --with-state restores the data of version %d", s.Name, v.data, s.Version)
 		default:
-			c.fail(s.Range, fmt.Sprintf("the data of service %q are of PostgreSQL %d, which version %d cannot read", s.Name, v.data, s.Version),
-				fmt.Sprintf("Write version = %d. Or go back to the data from before the upgrade: isonomia rollback --with-state.", v.data))
+			c.fail(s.Range, fmt.Sprintf("the data of service %q was written by PostgreSQL %d, which version %d cannot read", s.Name, v.data, s.Version),
+				fmt.Sprintf("Set version = %d, or restore the data from before the upgrade: isonomia rollback --with-state.", v.data))
 		}
 		c.versions[s.Name] = v
 	}
 }
 
 func (c *composer) upgrade(s *config.Service, v majors) {
-	c.warn("%s is upgraded from PostgreSQL %d to %d: its clients stop until all its data are dumped and loaded", s.Name, v.data, v.wanted)
+	c.warn("%s is upgraded from PostgreSQL %d to %d: its clients are stopped until all data has been dumped and loaded again", s.Name, v.data, v.wanted)
 	held := c.in.State.Custody.At(c.in.component(s))
 	if !held.TakingOver() && !slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }) {
 		c.in.Returns = append(slices.Clip(c.in.Returns), state.Return{Service: s.Name, Container: s.Type, Stays: true,
@@ -154,7 +154,7 @@ func (c *composer) cannotBePrimary(s *config.Service, id string) string {
 
 func differsInArchitecture(n, source state.Node) string {
 	if has, needed := n.Attributes[state.AttrArch], source.Attributes[state.AttrArch]; differ(has, needed) {
-		return fmt.Sprintf("it has the architecture %s, and the data are of %s", has, needed)
+		return fmt.Sprintf("the node has the CPU architecture %s, but the data was written on %s", has, needed)
 	}
 	return ""
 }
@@ -175,7 +175,7 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 	for _, x := range types.Installations(n.Attributes) {
 		all = append(all, strconv.Itoa(x.Major))
 	}
-	has := "it has PostgreSQL " + strings.Join(all, " and ")
+	has := "the node has PostgreSQL " + strings.Join(all, " and ")
 	own, runs := installation(n, v.wanted)
 	_, reads := installation(n, v.data)
 	theirs, _ := installation(from, v.wanted)
@@ -185,16 +185,16 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 	}
 	switch {
 	case len(all) == 0:
-		return "it has no PostgreSQL server installed" + install
+		return "the node has no PostgreSQL server installed" + install
 	case v.wanted == 0 && types.Installations(n.Attributes)[len(all)-1].Major < types.OldestPostgreSQL:
-		return fmt.Sprintf("%s, and %d or later is needed", has, types.OldestPostgreSQL)
+		return fmt.Sprintf("%s, but version %d or later is needed", has, types.OldestPostgreSQL)
 	case v.wanted == 0:
 	case v.data == 0 && !runs:
 		return fmt.Sprintf("%s, not %d", has, v.wanted)
 	case v.data == v.wanted && !runs:
-		return fmt.Sprintf("%s, and the data are of %d", has, v.data) + install
+		return fmt.Sprintf("%s, but the data needs version %d", has, v.data) + install
 	case v.data != 0 && (!runs || !reads):
-		return fmt.Sprintf("%s, and the upgrade needs both %d and %d", has, v.data, v.wanted)
+		return fmt.Sprintf("%s, but the upgrade needs both versions %d and %d", has, v.data, v.wanted)
 	default:
 		return c.sortsOtherwise(s, source, id, own, theirs)
 	}

@@ -42,7 +42,7 @@ func (c *composer) cannotMirror(s *config.Service, id string) string {
 		return ""
 	}
 	if n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, types.Mirror) {
-		return cmp.Or(n.Attributes[AttrNoMirror], "it has no DRBD: a mirror needs the packages "+strings.Join(mirrorPackages, " and ")+", and an agent that runs as root")
+		return cmp.Or(n.Attributes[AttrNoMirror], "the node has no DRBD: a mirror needs the packages "+strings.Join(mirrorPackages, " and ")+", and an agent that runs as root")
 	}
 	size := c.leastMirrorSize()
 	if disk, known := diskOf(n); known && disk.Left() < size && !c.in.isThere(s, id) && newestOf(c.in.State, c.in.component(s)).Node != id {
@@ -63,7 +63,7 @@ func (c *composer) cannotPair(s *config.Service, primary, id string) string {
 	n := c.in.State.Nodes.At(id)
 	pins := c.pinnedNodes(s)
 	if pinsBoth := slices.Contains(pins, primary) && slices.Contains(pins, id); from.Server != n.Server && !pinsBoth {
-		return fmt.Sprintf("it is a %s and %s is a %s: a crafted disk could attack a manager's kernel, so a pin must name both", n.Role(), from.Name, from.Role())
+		return fmt.Sprintf("the node is a %s and %s is a %s: a crafted disk could attack a manager's kernel, so these nodes share a mirror only if a pin lists both", n.Role(), from.Name, from.Role())
 	}
 	return differsInArchitecture(n, from)
 }
@@ -86,8 +86,8 @@ func (x *replicaChoice) tellNoPartner() {
 		x.warn("no node can take the mirror's replica now (%s)", x.describeObstacles())
 		return
 	}
-	d := config.Problem(x.server.Range, fmt.Sprintf("the data on %s are to be mirrored, and no second node can have them", x.info[x.now.Primary].Name),
-		"Mend that, add a node, or remove mirror.")
+	d := config.Problem(x.server.Range, fmt.Sprintf("the data on %s should be mirrored, but no second node can store the mirror", x.info[x.now.Primary].Name),
+		"Fix the cause on one of the nodes, add a node, or remove the setting mirror.")
 	d.Detail = x.describeObstacles() + "."
 	x.diags = append(x.diags, d)
 }

@@ -15,7 +15,7 @@ import (
 // This file decides when data can go onto a mirror, and when they go on without one.
 
 func lacksMirrorRoom(d budget.Disk, size int64) string {
-	return fmt.Sprintf("its disk has %d MB free beside its reserve, and the mirror needs %d MB", max(d.Left(), 0)>>20, size>>20)
+	return fmt.Sprintf("the node's disk has %d MB free beyond its reserve, but the mirror needs %d MB", max(d.Left(), 0)>>20, size>>20)
 }
 
 // NoRoomForPartner returns why none of the nodes that could have the second copy of a system's new mirror has room for it; else "".
@@ -39,7 +39,7 @@ func NoRoomForPartner(parse config.Parser, s *state.State, system string, size i
 func (c *composer) warnOfStrictMove(mirror *config.Service) {
 	isInUse := func(s *config.Service) bool { return s.OnMirror() && c.in.custodian(s) != "" }
 	if mirror.State.Strict && !c.in.State.Custody.Has(c.in.component(mirror)) && slices.ContainsFunc(c.services, isInUse) {
-		c.warn("with strict, the services pause until the second node has all data: for a short pause, add strict once the mirror is in sync")
+		c.warn("because the mirror is strict, the services pause until all data has been copied to the second node: to shorten the pause, add strict only after the mirror is in sync")
 	}
 }
 
@@ -51,7 +51,7 @@ func (c *recoverer) waiveMirror() {
 	}
 	for name, s := range c.services {
 		if c.model.Service(name).OnMirror() {
-			s.note("its mirror needs two nodes with DRBD and room, and is ignored: deploy again once there are")
+			s.note("the setting mirror is ignored, because it needs two nodes with DRBD and enough disk space: deploy again when the cluster has two such nodes")
 		}
 	}
 	delete(c.services, mirror.Name)

@@ -41,8 +41,8 @@ func (c *composer) checkMirrorFree(mirror *config.Service) {
 	}
 	for _, id := range append([]string{all.Primary}, all.Nodes()...) {
 		if d, known := diskOf(c.in.State.Nodes.At(id)); known && d.Left() < more {
-			c.fail(mirror.Range, fmt.Sprintf("mirror_free needs at least %s more on each node of the mirror, and %s has %s to spare",
-				diskSize(more), c.in.State.NodeName(id), diskSize(max(d.Left(), 0))), "Lower mirror_free, or make room on that node.")
+			c.fail(mirror.Range, fmt.Sprintf("the new mirror_free needs at least %s more disk space on each node of the mirror, but %s has only %s available",
+				diskSize(more), c.in.State.NodeName(id), diskSize(max(d.Left(), 0))), "Lower mirror_free, or free disk space on that node.")
 			return
 		}
 	}
@@ -81,7 +81,7 @@ func (p *Plan) TellMirrorSize(s *state.State, x *Stakes) {
 		size = max(size, used+spareMirrorRoom(s, -used, primary, replica))
 	}
 	p.Changes[i].Reasons = append(p.Changes[i].Reasons,
-		fmt.Sprintf("it takes about %s on each, of which programs see %s free (mirror_free sets that)", diskSize(size), diskSize(size-used)))
+		fmt.Sprintf("the mirror takes about %s of disk space on each node, of which programs see %s free (set by mirror_free)", diskSize(size), diskSize(size-used)))
 }
 
 // mirrorFreeChange describes a change of that setting; nil if there is none, or if the mirror is new.
@@ -90,7 +90,7 @@ func mirrorFreeChange(was, is state.StatePolicy) []string {
 	case was.MirrorFree == is.MirrorFree || !was.Managed:
 		return nil
 	case is.MirrorFree == 0:
-		return []string{"mirror_free is back at its default; the mirror does not shrink"}
+		return []string{"mirror_free returns to its default; the mirror does not shrink"}
 	}
 	return []string{fmt.Sprintf("the mirror grows on both nodes whenever less than %s is free, and never shrinks", diskSize(is.MirrorFree))}
 }

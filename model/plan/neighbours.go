@@ -51,7 +51,7 @@ func (p *Plan) Joinings(s *state.State) (all []Joining) {
 func (p *Plan) tellNeighbours(s *state.State) (warnings []string) {
 	for _, j := range p.Joinings(s) {
 		if len(j.Systems) > 0 {
-			warnings = append(warnings, fmt.Sprintf("the network %s is shared with %s: its containers reach all ports of each other", j.Network, strings.Join(j.Systems, ", ")))
+			warnings = append(warnings, fmt.Sprintf("the network %s is shared with %s: all containers in that network can reach all ports of each other", j.Network, strings.Join(j.Systems, ", ")))
 		}
 	}
 	return warnings
@@ -73,7 +73,7 @@ func (p *Plan) tellLostLogins(s *state.State, m Manifest) (warnings []string) {
 	after := serving.Guarded(&then, p.System)
 	for _, name := range state.SortedKeys(before) {
 		if _, stays := after[name]; !stays {
-			warnings = append(warnings, fmt.Sprintf("%s of system %s will no longer find its login service %s, and admit nobody", name, s.HostOwner(name), before[name].Service))
+			warnings = append(warnings, fmt.Sprintf("the ingress %s of system %s will no longer find its login service %s, and will reject all clients", name, s.HostOwner(name), before[name].Service))
 		}
 	}
 	return warnings

@@ -16,11 +16,11 @@ import (
 // checkNetworkVersion refuses a model that an older member could not compose again as the leader.
 func (c *composer) checkNetworkVersion() {
 	if a := c.in.Model.NodePathsAttribute; a.Name != "" && c.in.State.Version < state.NodePathsVersion {
-		c.fail(a.Range, fmt.Sprintf("the model has %s, which not all nodes support yet", a.Name), upgradeHint)
+		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
 		return
 	}
 	if a := c.in.Model.NetworkAttribute; a.Name != "" && !c.in.Adapt && c.in.State.Version < state.NetworkVersion {
-		c.fail(a.Range, fmt.Sprintf("the model has %s, which not all nodes support yet", a.Name), upgradeHint)
+		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
 	}
 }
 
@@ -56,9 +56,9 @@ func (c *composer) checkVirtualAddresses() {
 			holders[address] = own
 		case own.relies || other.relies:
 			c.fail(s.Range, fmt.Sprintf("%s and %s would have the same virtual address, %s", own.name, other.name, address),
-				"Rename one of them: the address is a hash of the name. aliases can keep the old name.")
+				"Rename one of the two services, because the address is a hash of the name. You can keep the old name in aliases.")
 		default:
-			c.warn("%s and %s have the same virtual address; rename one before you reach it by name", own.name, other.name)
+			c.warn("%s and %s have the same virtual address; rename one of the two services before other services connect to them by name", own.name, other.name)
 		}
 	}
 }
@@ -109,15 +109,15 @@ func (c *composer) checkReach(s *config.Service, node string) {
 		if i < 0 || !isShut(c.named, t) {
 			continue
 		}
-		why := "its node cannot redirect connections, which takes an agent with root and BPF"
+		why := "the client's node cannot redirect connections, because that requires an agent with root and BPF"
 		if !types.Runs(s.Type) {
-			why = fmt.Sprintf("the connections of a %s are not redirected", s.Type)
+			why = fmt.Sprintf("the connections of a service of type %s are not redirected", s.Type)
 		}
-		summary := fmt.Sprintf("%s on %s cannot reach the closed port of %s on %s: %s", s.Name, c.in.State.NodeName(node), t.Name, c.in.State.NodeName(nodes[i]), why)
+		summary := fmt.Sprintf("%s on %s cannot reach the closed (cluster-only) port of %s on %s: %s", s.Name, c.in.State.NodeName(node), t.Name, c.in.State.NodeName(nodes[i]), why)
 		if c.in.Adapt {
 			c.warnOnce("%s", summary)
 		} else {
-			c.fail(s.Range, summary, `Pin both to the same node, or give the port expose = "public".`)
+			c.fail(s.Range, summary, `Pin both services to the same node, or set expose = "public" on the port.`)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func networkChanges(old, r state.InstanceSpec) (reasons []string) {
 		case systems == nil:
 			reasons = append(reasons, fmt.Sprintf("port %s becomes public", port))
 		default:
-			reasons = append(reasons, fmt.Sprintf("port %s admits only the services of %s", port, strings.Join(systems, ", ")))
+			reasons = append(reasons, fmt.Sprintf("port %s accepts connections only from the services of %s", port, strings.Join(systems, ", ")))
 		}
 	}
 	if !slices.Equal(old.Aliases(), r.Aliases()) {

@@ -10,18 +10,18 @@ import (
 // uses returns the tree ids of the other packages that a service uses on a platform, by service.
 func uses(c *composer, s *config.Service, system string) map[string]string {
 	if c.in.State.Version < 8 && slices.ContainsFunc(s.Packages, config.Package.InNixStore) {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot have a Nix store path as its package yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q has a Nix store path as its package, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	if len(s.Uses) == 0 {
 		return nil
 	}
 	if c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot use packages yet", s.Name), upgradeHint)
+		c.fail(s.Range, fmt.Sprintf("service %q uses other packages, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	out := map[string]string{}
 	for _, name := range s.Uses {
 		if out[name], _ = c.in.Model.Service(name).PackageFor(system, c.in.Packages); out[name] == "" {
-			c.fail(s.Range, fmt.Sprintf("the package %q, which service %q uses, was not packed", name, s.Name), "Deploy through the command line, which packs packages.")
+			c.fail(s.Range, fmt.Sprintf("the request does not include the package %q, which service %q uses", name, s.Name), "Deploy with the isonomia command, which packs and uploads the files.")
 		}
 	}
 	return out
@@ -30,11 +30,11 @@ func uses(c *composer, s *config.Service, system string) map[string]string {
 // lacksPackage describes a package that a service needs and that is missing for a platform; "" if none is missing.
 func lacksPackage(c *composer, s *config.Service, system string) string {
 	if _, ok := s.PackageFor(system, c.in.Packages); !ok {
-		return "there is no package for its system, " + system
+		return "the service has no package for the node's platform, " + system
 	}
 	for _, name := range s.Uses {
 		if _, ok := c.in.Model.Service(name).PackageFor(system, c.in.Packages); !ok {
-			return fmt.Sprintf("there is no package %s for its system, %s", name, system)
+			return fmt.Sprintf("there is no package %s for the node's platform, %s", name, system)
 		}
 	}
 	return ""
@@ -44,7 +44,7 @@ func lacksPackage(c *composer, s *config.Service, system string) string {
 func keepUsed(c *composer, s *config.Service) {
 	for _, name := range s.Uses {
 		if slices.Contains(c.in.Excluded, name) {
-			c.fail(s.Range, fmt.Sprintf("service %q uses the package %q, which is to be undeployed", s.Name, name), fmt.Sprintf("Undeploy %q as well.", s.Name))
+			c.fail(s.Range, fmt.Sprintf("service %q uses the package %q, which would be undeployed", s.Name, name), fmt.Sprintf("Undeploy %q as well.", s.Name))
 		}
 	}
 }

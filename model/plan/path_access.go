@@ -40,17 +40,17 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	case !answered:
 		return PathProblem{Text: where + " was not checked", Hint: "The node has not answered."}
 	case here.Link:
-		return PathProblem{Text: where + " has a symbolic link in it", Hint: "Mount the path that realpath prints there.", Fatal: true}
+		return PathProblem{Text: where + " contains a symbolic link", Hint: "Run realpath on that node, and mount the path that it prints.", Fatal: true}
 	}
 	for _, id := range slices.Concat(u.Former, u.Choices) {
 		there, answered := facts[id]
 		if mayHaveData := there.HasData || !answered && slices.Contains(u.Former, id); mayHaveData && !here.HasData && !p.mayCreate(u) {
-			return PathProblem{Text: fmt.Sprintf("%s would find nothing in %s, while its data seem to be on %s", service, where, s.NodeName(id)), Fatal: here.Missing, Abandons: true,
-				Hint: fmt.Sprintf("Copy them first, or pin the service to %[1]s; in a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
+			return PathProblem{Text: fmt.Sprintf("%s would find no data in %s, and its data seems to be on %s", service, where, s.NodeName(id)), Fatal: here.Missing, Abandons: true,
+				Hint: fmt.Sprintf("Copy the data first, or pin the service to %[1]s. In a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
 		}
 	}
 	if here.Missing {
-		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist", where, service), Hint: "Create it there, or mount its disk.", Fatal: !p.mayCreate(u)}
+		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist", where, service), Hint: "Create the path on that node, or mount the disk that contains it.", Fatal: !p.mayCreate(u)}
 	}
 	return u.judgeAccess(where, here, user)
 }
@@ -77,13 +77,13 @@ func (u PathUse) judgeAccess(where string, f PathFacts, user string) PathProblem
 		case f.grants(need, r.Spec.UID, f.GID == r.Spec.UID):
 			return PathProblem{}
 		case f.Unmapped:
-			return PathProblem{Text: denied, Hint: fmt.Sprintf("That file system cannot map user ids: give user %d access.", r.Spec.UID)}
+			return PathProblem{Text: denied, Hint: fmt.Sprintf("The file system of that path cannot map user ids, so give user %d access to the path.", r.Spec.UID)}
 		}
-		return PathProblem{Text: denied, Hint: fmt.Sprintf("For the machine's own user ids, start that agent with --allow-owners %s, and set path_owners to node.", u.From)}
+		return PathProblem{Text: denied, Hint: fmt.Sprintf("To let the container use the machine's own user ids, start that node's agent with --allow-owners %s, and set path_owners to node.", u.From)}
 	}
 	if r.Spec.UID != 0 && (f.UID == r.Spec.UID || slices.Contains(f.Owners, r.Spec.UID)) {
-		return PathProblem{Text: fmt.Sprintf("%s has files of %d, the user id that %s has had there so far", where, r.Spec.UID, r.Service),
-			Hint: "Give them to its user in the container with chown, or set path_owners to service."}
+		return PathProblem{Text: fmt.Sprintf("%s contains files owned by %d, the user id that %s has used for this path until now", where, r.Spec.UID, r.Service),
+			Hint: "Use chown to give the files to the user that runs in the container, or set path_owners to service."}
 	}
 	name, group, _ := strings.Cut(user, ":")
 	uid, _ := strconv.Atoi(name) // a name is not judged: only the image knows its number
@@ -92,7 +92,7 @@ func (u PathUse) judgeAccess(where string, f PathFacts, user string) PathProblem
 	if uid == 0 || f.grants(need, uid, mayBeInGroup) {
 		return PathProblem{}
 	}
-	return PathProblem{Text: denied, Hint: fmt.Sprintf("It runs as %s: change that, or the owner.", user)}
+	return PathProblem{Text: denied, Hint: fmt.Sprintf("The service runs as %s. Change the service's user, or the owner of the path.", user)}
 }
 
 // grants reports whether the mode gives a user a permission, which is written as that for others.

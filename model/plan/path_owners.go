@@ -80,7 +80,7 @@ func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
 		}
 		if why := rights.Announced(c.in.State.Nodes.At(r.Node).Attributes).Refusal(rights.Of(r.Spec)); why != "" && len(owners) > 0 {
 			// Placement lets a service stay on a node whatever that allows.
-			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start that agent with the flag.")
+			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start the agent of that node with the flag shown.")
 			return
 		}
 		use := PathUse{Mount: m, Instance: *r}
@@ -89,7 +89,7 @@ func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
 				use.Choices = unused(c.candidates(s))
 			}
 			if !m.ReadOnly {
-				c.warnOnce("%s stays on %s with its data in %s, which are in no snapshot or backup", s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
+				c.warnOnce("%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup", s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
 			}
 		}
 		if s.IsContainer() {

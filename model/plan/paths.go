@@ -46,7 +46,7 @@ func (c *composer) refusePathsBeside(disk *config.Service) bool {
 	})
 	for _, s := range tied {
 		c.fail(s.Range, fmt.Sprintf("service %q cannot fail over with the mirror: it writes to %s, which only one node has", s.Name, dataPath(s)),
-			"Use a volume in its place, or mount it read-only. If all nodes have the same files there, list it under shared_paths.")
+			"Use a volume instead of that path, or mount the path read-only. If all nodes have the same files at that path, list the path under shared_paths.")
 	}
 	return len(tied) > 0
 }
@@ -200,7 +200,7 @@ func (c *composer) fitTogether(a, b *config.Service) bool {
 // heldAway returns why a service's paths keep it from a node; "" if they do not.
 func (c *composer) heldAway(s *config.Service, id string) string {
 	if h := c.holds[s.Name]; h.binds && !slices.Contains(h.nodes, id) {
-		return fmt.Sprintf("its data are in %s on %s", h.path, c.in.nodeNames(h.nodes))
+		return fmt.Sprintf("the service's data is in %s on %s", h.path, c.in.nodeNames(h.nodes))
 	}
 	return ""
 }

@@ -110,23 +110,23 @@ func (f *pauseFinder) stopsFirst(r replacement, hasFiles bool) string {
 	case alone != "" && (r.Action == ActRestart || r.next.Managed || r.next.Exclusive || r.next.Update == nil):
 		return alone
 	case hasFiles && r.Action == ActRestart:
-		return "it has files in its state directory"
+		return "it has files in its data directory"
 	}
 	for _, on := range r.old.DependsOn {
 		if service := f.withdrawn[on]; service != "" {
-			return "it stops before " + service + " does"
+			return "it must stop before " + service + " does"
 		}
 	}
 	for _, name := range state.SortedKeys(r.old.Spec.Ports) {
 		port := r.old.Spec.Ports[name]
 		if taker := f.takers[portOn{port, r.old.Node}]; taker != "" && taker != r.Service {
-			return fmt.Sprintf("its port %d goes to %s", port, taker)
+			return fmt.Sprintf("its port %d is reassigned to %s", port, taker)
 		}
 	}
 	for _, name := range state.SortedKeys(r.next.Spec.Ports) {
 		for holder := range f.s.PortHolders(r.next.Node, r.next.Spec.Ports[name]) {
 			if holder.Service != r.Service {
-				return fmt.Sprintf("it has to wait for port %d of %s", r.next.Spec.Ports[name], holder.Service)
+				return fmt.Sprintf("it has to wait for port %d, which %s still uses", r.next.Spec.Ports[name], holder.Service)
 			}
 		}
 	}

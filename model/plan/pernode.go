@@ -70,11 +70,11 @@ func (c *composer) allowsSiblings(s *config.Service, r *state.InstanceSpec) bool
 	case !r.PerNode:
 		return false
 	case c.in.State.Version < perNodeVersion:
-		why, hint = "not all nodes support that yet", upgradeHint
+		why, hint = "not all nodes support per_node yet", upgradeHint
 	case r.Exclusive:
-		why, hint = "it uses the files of an exclusive service, so only one may run", "Use a database server, or remove per_node."
+		why, hint = "the service uses the files of an exclusive service, so only one instance may run", "Use a database server, or remove per_node."
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
-		why, hint = "it binds its port itself, which only one process can", `Give the program its port by self.port.NAME, unchanged, or write "to" or listen = "fds" in the port block.`
+		why, hint = "the program binds its port itself, and only one process can bind a port", `Pass self.port.NAME to the program unchanged, or set "to" or listen = "fds" in the port block.`
 	default:
 		return true
 	}

@@ -95,7 +95,7 @@ func (l *layout) buildProblem() {
 	slices.Sort(l.problem.Dimensions)
 	l.problem.Dimensions = slices.Compact(l.problem.Dimensions)
 	if n := len(l.problem.Dimensions); n > maxResources && !l.in.Adapt {
-		l.fail(config.NoRange, fmt.Sprintf("the services need %d different resources; the limit is %d", n, maxResources), "Use constraints for what only one service needs.")
+		l.fail(config.NoRange, fmt.Sprintf("the services need %d different resources; the limit is %d", n, maxResources), "Use a constraint instead of a resource for anything that only one service needs.")
 		return
 	}
 	l.problem.Dimension = max(slices.Index(l.problem.Dimensions, d.Resource), 0)
@@ -253,7 +253,7 @@ func (l *layout) waits(u unit, id string, allowed []string) bool {
 			return true
 		}
 		if l.awaitsState(s, id) {
-			l.warn("%s on %s waits for %s, which is down: its data are there", s.Name, l.in.State.NodeName(id), l.in.State.NodeName(l.in.custodian(s)))
+			l.warn("%s on %s waits for node %s, which has its data and is down", s.Name, l.in.State.NodeName(id), l.in.State.NodeName(l.in.custodian(s)))
 			return true
 		}
 	}
@@ -311,7 +311,7 @@ func (l *layout) poseApart(i int, s *config.Service, a config.AntiAffinity) {
 		j, placed := l.unitOf[other]
 		switch {
 		case placed && i == j:
-			l.fail(a.Range, fmt.Sprintf("service %q is to be apart from %q, and both must be on one node", s.Name, other), "Remove one of the two: one of them uses an output that is valid on one node only.")
+			l.fail(a.Range, fmt.Sprintf("service %q must run apart from %q, but the two services must also share a node", s.Name, other), "One of the services uses an output of the other that is valid on only one node. Remove either that reference or the anti-affinity rule.")
 		case placed:
 			l.problem.Apart = append(l.problem.Apart, placement.Apart{A: i, B: j, Domain: l.domain(a.Attribute)})
 		}
@@ -487,7 +487,7 @@ func (l *layout) separation(i int, id string) string {
 	if g := l.bound[u.services[0].Name]; g != nil && !g.single {
 		for _, use := range g.uses {
 			if use.service == u.services[0] && !slices.Contains(l.where[use.target.Name], id) {
-				return fmt.Sprintf("%s is not there, of which it uses %s", use.target.Name, use)
+				return fmt.Sprintf("%s does not run on this node, and this service uses %s of that service", use.target.Name, use)
 			}
 		}
 	}
@@ -499,11 +499,11 @@ func (c *composer) refusal(s *config.Service, id string) string {
 	n := c.in.State.Nodes.At(id)
 	switch {
 	case n.Left:
-		return "it has left the cluster"
+		return "the node has left the cluster"
 	case n.Down:
-		return "it is down"
+		return "the node is down"
 	case n.Draining:
-		return "it is drained"
+		return "the node is drained"
 	}
 	return cmp.Or(c.mismatch(s, id), c.portConflict(s, id))
 }
@@ -515,36 +515,36 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id):
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
-		return "it runs no systemd, or its agent is not root"
+		return "the node does not run systemd, or its agent is not root"
 	case n.HasOldKeeper() && needsCurrentKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
 		return oldKeeper(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
-		return `its agent is not root, or may not mount: container images and ports with "to" need that`
+		return `the node's agent is not root or may not mount file systems, which container images and ports with "to" require`
 	case s.IsContainer() && c.in.State.Version < state.ContainerVersion:
-		return "not all nodes support containers yet: upgrade them"
+		return "not all nodes support containers yet: upgrade isonomia on the remaining nodes"
 	case s.IsContainer() && !n.RunsContainers() && !(c.in.Adapt && c.in.isThere(s, id)):
-		return "it cannot run containers: install the package runc there; if it has runc, isonomia doctor there names the cause"
+		return "the node cannot run containers: install the package runc on it; if runc is installed, run isonomia doctor on that node to find the cause"
 	case mountsNixStore(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
-		return "its agent is not root, or may not mount: programs from the Nix store need that"
+		return "the node's agent is not root or may not mount file systems, which programs from the Nix store require"
 	case !c.declares(n.Name):
-		return "the model has node blocks, and none for it"
+		return "the model has node blocks, but none for this node"
 	case !c.in.pinAllows(s.Name, n.Name):
 		if pins, applies := c.writtenPin(s); applies {
 			return "pinned to " + shortList(pins)
 		}
-		return "it may not hold the data of a pinned server"
+		return "the node is not allowed to store the data of a database server that is pinned to other nodes"
 	}
 	if asked, some := asks(s); some {
 		asked.Owners = c.nodeOwners(s, id)
 		if why := c.in.deniedRights(s, asked, id); why != "" {
-			return "it " + why
+			return "the node " + why
 		}
 	}
 	if why := cmp.Or(c.in.convertsElsewhere(s, id), c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id), c.cannotMirror(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
-		return fmt.Sprintf("its state is on %s and cannot leave it now", c.in.State.NodeName(holder))
+		return fmt.Sprintf("the service's data is on %s and cannot be moved now", c.in.State.NodeName(holder))
 	}
 	if why := c.unstick(s, id); why != "" {
 		return why
@@ -557,7 +557,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	info := c.info[id]
 	for _, attribute := range s.Distinct {
 		if _, has := info.Attributes[attribute]; !has && attribute != "name" {
-			return "it has no " + attribute + ", which distinct_property needs"
+			return "the node has no attribute " + attribute + ", which distinct_property needs"
 		}
 	}
 	for _, k := range s.Constraints {
@@ -568,10 +568,10 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	for _, name := range state.SortedKeys(s.Needs) {
 		v, has := info.Attributes[name]
 		if !has {
-			return "it has no " + name
+			return "the node has no " + name
 		}
 		if _, err := quantity.Parse(v.Text); err != nil {
-			return fmt.Sprintf("its %s is %q, which is no amount", name, v.Text)
+			return fmt.Sprintf("the node's %s is %q, which is not a valid amount", name, v.Text)
 		}
 	}
 	return ""
@@ -596,7 +596,7 @@ func (c *composer) unstick(s *config.Service, id string) string {
 	if !stuck || len(c.previous[s.Name]) == 0 || slices.Contains(c.previous[s.Name], id) {
 		return ""
 	}
-	return fmt.Sprintf("it is deployed on %s and does not move (sticky = %q)", c.in.nodeNames(c.previous[s.Name]), sticky)
+	return fmt.Sprintf("the service is deployed on %s and does not move (sticky = %q)", c.in.nodeNames(c.previous[s.Name]), sticky)
 }
 
 // lackOf describes a required program that the node is known to lack; "" if there is none.
@@ -607,7 +607,7 @@ func lackOf(s *config.Service, node NodeInfo) string {
 	}
 	for _, r := range s.Requires {
 		if slices.Contains(strings.Split(known, ", "), r.String()) {
-			return "it does not have " + r.String()
+			return "the node does not have " + r.String()
 		}
 	}
 	return ""
@@ -722,9 +722,9 @@ func (c *composer) awaitsState(s *config.Service, id string) bool {
 
 func (in Compose) whyWait(s *config.Service, id string) string {
 	if in.custodian(s) == id {
-		return "its data are there, and it does not fail over to a snapshot on another node (yet)"
+		return "the service's data is on that node, and the service has not failed over to a snapshot on another node so far"
 	}
-	return "no other node may run it"
+	return "no other node may run the service"
 }
 
 func (in Compose) custodian(s *config.Service) string { return in.ownCustody(s).Node }
@@ -784,7 +784,7 @@ func (c *composer) waitTogether() {
 		for _, s := range c.services {
 			if on := missing(c.where, s); on != "" && len(c.where[s.Name]) > 0 {
 				for _, id := range c.where[s.Name] {
-					c.moved[movedKey(s.Name, id)] = "it waits for " + on
+					c.moved[movedKey(s.Name, id)] = "the service waits for " + on
 				}
 				c.where[s.Name], again = nil, true
 				c.warn("%s waits for %s", s.Name, on)
@@ -808,25 +808,25 @@ func missing(where map[string][]string, s *config.Service) string {
 // short reports that fewer nodes fit than instances are wanted, with the reasons. In a deployment that is an error. In
 // an adaptation it is a warning, and the missing instances wait.
 func (c *composer) short(s *config.Service, missing, fitting int, obstacles string) {
-	why := fmt.Sprintf("service %q wants %d instances and only %d of the nodes may run it", s.Name, s.Instances, fitting)
+	why := fmt.Sprintf("service %q needs %d instances, but only %d of the nodes may run it", s.Name, s.Instances, fitting)
 	switch {
 	case s.Instances == 1 && fitting == 0:
 		why = fmt.Sprintf("no node may run service %q", s.Name)
 	case s.Instances == 1:
-		why = fmt.Sprintf("there is no place for service %q", s.Name)
+		why = fmt.Sprintf("no node has a place for service %q", s.Name)
 	case fitting >= s.Instances:
-		why = fmt.Sprintf("there is no place for %d of the %d instances of service %q", missing, s.Instances, s.Name)
+		why = fmt.Sprintf("the nodes have no place for %d of the %d instances of service %q", missing, s.Instances, s.Name)
 	}
 	if holder := c.in.custodian(s); holder != "" && !canLeave(c.in.State, holder) {
-		why += fmt.Sprintf("; its state is on %s and cannot leave it now", c.in.State.NodeName(holder))
+		why += fmt.Sprintf("; the service's data is on %s and cannot be moved now", c.in.State.NodeName(holder))
 	}
 	if c.in.Adapt {
-		c.warn("%s; it waits for a node", why)
+		c.warn("%s; the service waits for a suitable node", why)
 		return
 	}
 	hint := "Members that are up: " + strings.Join(c.in.upNames(), ", ") + "."
 	if pins, _ := c.writtenPin(s); len(pins) > 0 {
-		hint = fmt.Sprintf("It is pinned to %s. %s", strings.Join(pins, ", "), hint)
+		hint = fmt.Sprintf("The service is pinned to %s. %s", strings.Join(pins, ", "), hint)
 	}
 	d := config.Problem(s.Range, why, hint)
 	if obstacles != "" {

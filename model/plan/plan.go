@@ -186,7 +186,7 @@ func (p *Plan) tellMoves(wanted specs) []string {
 	if moves <= limit && most <= min(limit, state.MovesPerNode) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the data of %d services move: at most %d at once, and %d to one node", moves, limit, min(limit, state.MovesPerNode))}
+	return []string{fmt.Sprintf("the data of %d services moves to other nodes: at most %d moves run at the same time, and at most %d to the same node", moves, limit, min(limit, state.MovesPerNode))}
 }
 
 // changedPolicies returns the policies that differ from State. A removed policy is returned as the zero policy.
@@ -236,14 +236,14 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
 			} else if r.Mirrored && c.Reasons[0] == mayNotStay(s, old.Node) {
-				c.Reasons[0] = "it follows the mirror"
+				c.Reasons[0] = "it moves with the mirrored disk"
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
 				c.Reasons = append(c.Reasons, p.describeTimeline(s, *old, r))
 			}
 		}
 		if t := types.Of(r.Spec.Type); !paired && t.HasLogin() {
-			c.Reasons = append(c.Reasons, fmt.Sprintf("its database is called %q", t.Database(r.Service, r.Spec.Settings)))
+			c.Reasons = append(c.Reasons, fmt.Sprintf("its database is named %q", t.Database(r.Service, r.Spec.Settings)))
 		}
 		if !paired && majorOf(r) != 0 {
 			c.Reasons = append(c.Reasons, fmt.Sprintf("PostgreSQL %d", majorOf(r)))
@@ -255,7 +255,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		if has[service] {
 			why = "one instance less"
 		} else if i := slices.IndexFunc(p.Added, func(r state.InstanceSpec) bool { return r.DataVolume() == service }); i >= 0 {
-			why = "its data go to " + p.Added[i].Service
+			why = "its data goes to " + p.Added[i].Service
 		}
 		for _, r := range gone[service] {
 			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})
@@ -305,11 +305,11 @@ func (p *Plan) whyLeft(s *state.State, service, node string) string {
 }
 
 func mayNotStay(s *state.State, node string) string {
-	return fmt.Sprintf("node %s may not run it any more", s.NodeName(node))
+	return fmt.Sprintf("node %s may not run the service any more", s.NodeName(node))
 }
 
 // notInModel is the default reason for stopping all instances of a service: see StopsBecause.
-const notInModel = "it is not in the model any more"
+const notInModel = "the service is not in the model any more"
 
 // StopsBecause replaces the reason of each change that stops a service completely.
 func (p *Plan) StopsBecause(why func(Change) string) {
@@ -321,7 +321,7 @@ func (p *Plan) StopsBecause(why func(Change) string) {
 }
 
 // otherDifference stands for the fields without a text of their own.
-const otherDifference = "how it runs changed"
+const otherDifference = "its runtime settings changed"
 
 // differences describes how instance b differs from instance a.
 func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
@@ -339,9 +339,9 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	case a.Carrier != b.Carrier && b.Managed:
 		return []string{describeMove(s, a, b)}
 	case b.IsImageServer() && !a.Replicates:
-		return []string{"it gets replicas, and is down while its data are copied"}
+		return []string{"the service gets replicas, and is down while its data is copied"}
 	case a.IsImageServer() && !b.Replicates:
-		return []string{"it gives up its replicas, and is down while its data are copied"}
+		return []string{"the service's replicas are removed, and the service is down while its data is copied"}
 	case a.Replicates != b.Replicates:
 		return []string{"its type changed to " + y.Type}
 	}
@@ -390,7 +390,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("its health check changed")
 	}
 	if x.Launch.Mounts == y.Launch.Mounts && x.Launch.Container.NodeOwners != y.Launch.Container.NodeOwners {
-		add("its user ids in the paths of the node changed")
+		add("the user ids that the container uses in mounted host paths changed")
 		x.Launch.Container.NodeOwners = y.Launch.Container.NodeOwners
 	}
 	if a.Mirrored != b.Mirrored {
@@ -410,7 +410,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	}
 	for _, k := range changedKeys(x.Scopes, y.Scopes) {
 		if x.Ports[k] == y.Ports[k] {
-			add("port %s is assigned in another way", k)
+			add("the way in which port %s is assigned changed", k)
 		}
 	}
 	if !maps.Equal(a.Needs, b.Needs) {
@@ -424,7 +424,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		out = append(out, p.describeTimeline(s, a, b))
 	}
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
-		out = []string{"it starts anew"}
+		out = []string{"it is restarted"}
 	}
 	return append(out, networkChanges(a, b)...)
 }
@@ -435,7 +435,7 @@ func describeUse(s *state.State, system, name, from, to string) string {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	switch {
 	case !IsComposeProject(in.Source):
-		return "the package " + name + " changed, which it uses"
+		return "the package " + name + ", which the service uses, changed"
 	case from == "":
 		return "the package " + name + " was added"
 	case to == "":
@@ -727,7 +727,7 @@ func describeTakeOver(s *state.State, r state.InstanceSpec, from string) (string
 	}
 	snap, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.ID == c.Snapshot && x.Timeline != c.Timeline })
 	if !ok {
-		return "its state goes on from a copy", true
+		return "the service continues from a snapshot", true
 	}
 	return GoesOnFrom(s, snap, from), true
 }

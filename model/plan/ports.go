@@ -142,7 +142,7 @@ func (a *allotter) holders(r state.Reservation, within ids.Range) string {
 			who, taken = a.fixed[r.Resource][n]
 		}
 		if !taken {
-			who = "a program that is not deployed here"
+			who = "a program that Isonomia does not manage"
 		}
 		switch {
 		case slices.Contains(names, who):
@@ -194,9 +194,9 @@ func takeAssigned(c *composer) {
 			}
 			switch by, taken := c.numbers.takenFor(r, r.Number); {
 			case !c.in.rangeOf(r).Contains(r.Number):
-				c.warn("%s does not get its assigned number %d: the %s %s are %v", holder(r), r.Number, r.Scope, r.Resource, c.in.rangeOf(r))
+				c.warn("%s does not get its assigned number %d, because the range of the %s %s is %v", holder(r), r.Number, r.Scope, r.Resource, c.in.rangeOf(r))
 			case taken || c.numbers.strangerHas(r, r.Number, slices.Values(c.where[s.Name])):
-				c.warn("%s does not get its assigned number %d: %s has it", holder(r), r.Number, cmp.Or(by, "another program"))
+				c.warn("%s does not get its assigned number %d, because %s already uses that number", holder(r), r.Number, cmp.Or(by, "another program"))
 			default:
 				c.take(r)
 			}
@@ -284,9 +284,9 @@ func checkSockets(c *composer, s *config.Service, spec state.Spec) {
 		switch path := spec.Sockets[name]; {
 		case c.in.Adapt:
 		case len(path) > maxSocket:
-			c.fail(portRange(s, name), fmt.Sprintf("the socket %s has more than %d characters", path, maxSocket), "Give the service or its port a shorter name.")
+			c.fail(portRange(s, name), fmt.Sprintf("the socket path %s is longer than %d characters", path, maxSocket), "Give the service or its port a shorter name.")
 		case !spec.Floating:
-			c.fail(portRange(s, name), fmt.Sprintf("service %q has a Unix socket, and binds another port itself", s.Name), `Give it all other ports by self.port.NAME or listen = "fds".`)
+			c.fail(portRange(s, name), fmt.Sprintf("service %q cannot have a Unix socket, because the program binds another port itself", s.Name), `Pass all other ports to the program with self.port.NAME or listen = "fds".`)
 		}
 	}
 }
@@ -379,9 +379,9 @@ func (c *composer) take(r state.Reservation) {
 func (c *composer) assign(s *config.Service, r state.Reservation) {
 	if r.Scope == state.PortFixed {
 		if holder, taken := c.numbers.takenFor(r, r.Number); taken {
-			hint := "Choose another number, or pin the two services to different nodes."
+			hint := "Choose another port number, or pin the two services to different nodes."
 			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; !fixed {
-				hint = fmt.Sprintf(`%s got it automatically. Choose another number, or give the model of %[1]s other ranges, in an ids "ports" block.`, holder)
+				hint = fmt.Sprintf(`%s was assigned that port automatically. Choose another port number, or set other ranges in an ids "ports" block in the model of %[1]s.`, holder)
 			}
 			c.fail(portRange(s, r.Name), fmt.Sprintf("port %d on %s is taken by %s", r.Number, c.in.State.NodeName(r.Node), holder), hint)
 			return
@@ -404,8 +404,8 @@ func (c *composer) assigned(s *config.Service, r state.Reservation, n int, ok bo
 	if !ok {
 		c.numbers.usedUp[r.Counter()] = true
 		rng := c.in.rangeOf(r)
-		c.fail(portRange(s, r.Name), fmt.Sprintf("the %s %s of %v are used up, by %s", r.Scope, r.Resource, rng, c.numbers.holders(r, rng)),
-			fmt.Sprintf("Widen the range, ids %q { %s = ... }, or undeploy one of these.", r.Resource, r.Scope))
+		c.fail(portRange(s, r.Name), fmt.Sprintf("the %s %s in the range %v are used up, by %s", r.Scope, r.Resource, rng, c.numbers.holders(r, rng)),
+			fmt.Sprintf("Widen the range with ids %q { %s = ... }, or undeploy one of these services.", r.Resource, r.Scope))
 		return
 	}
 	r.Number = n

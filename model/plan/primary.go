@@ -55,7 +55,7 @@ func (c *composer) followPrimaries() {
 			c.suspended[member.Name], m.Distribution.Pin[member.Name] = m.Distribution.Pin[member.Name], substitutes
 		}
 		c.in.Model = &m
-		c.warn("%s does without its pin until a node of the pin is up and has a replica in sync", s.Name)
+		c.warn("the pin of %s is ignored until one of the pinned nodes is up and has a replica in sync", s.Name)
 	}
 }
 

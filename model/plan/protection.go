@@ -70,16 +70,16 @@ func replicaChanges(r *state.InstanceSpec, was, is state.StatePolicy) (reasons [
 	switch {
 	case is.Replicas == was.Replicas:
 	case r.IsMirror():
-		reasons = append(reasons, "it keeps each write on a second node")
+		reasons = append(reasons, "the mirror stores each write on a second node")
 	case was.Managed:
 		reasons = append(reasons, fmt.Sprintf("replicas changed from %d to %d", was.Replicas, is.Replicas))
 	default:
 		reasons = append(reasons, fmt.Sprintf("replicas = %d", is.Replicas))
 	}
 	if is.Strict && !was.Strict {
-		reasons = append(reasons, "strict: "+WriteNoun(r.CustodyKey())+"s wait while it has no replica")
+		reasons = append(reasons, "strict: "+WriteNoun(r.CustodyKey())+"s wait whenever there is no replica")
 	} else if was.Strict && !is.Strict {
-		reasons = append(reasons, "it is no longer strict")
+		reasons = append(reasons, "strict is turned off")
 	}
 	return reasons
 }
@@ -88,11 +88,11 @@ func replicaChanges(r *state.InstanceSpec, was, is state.StatePolicy) (reasons [
 func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 	switch {
 	case !was.Managed && is.Mirror:
-		return []string{"its data are mirrored"}
+		return []string{"its data is mirrored"}
 	case !was.Managed:
 		return nil
 	case !is.Managed:
-		return []string{"its data are no longer managed, and get no snapshots"}
+		return []string{"Isonomia no longer manages the service's data, and takes no snapshots of it"}
 	}
 	compare := func(attribute string, from, to any) {
 		if from != to {
@@ -169,11 +169,11 @@ func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
 			names = both(names, serviceNames(reachable([]*config.Service{server}, map[string]bool{}, joined)))
 		}
 		if len(names) > 0 && server.IsMirror() {
-			warnings = append(warnings, fmt.Sprintf("if a node dies, the mirror fails over with every write, but %s would go back in time to a snapshot: "+
-				"one may then name files or records that the other lacks. Give all of them a mirror or replicas", shortList(names)))
+			warnings = append(warnings, fmt.Sprintf("if a node dies, the mirror fails over without losing a write, but %s would go back in time to a snapshot: "+
+				"one part of the data may then refer to files or records that the other part lacks. Use a mirror or replicas for all of the data", shortList(names)))
 		} else if len(names) > 0 {
-			warnings = append(warnings, fmt.Sprintf("if a node dies, %s fails over with every commit, but %s would go back in time to a snapshot: "+
-				"rows may then name files or records that are gone. A shorter schedule (every) narrows the gap", server.Name, shortList(names)))
+			warnings = append(warnings, fmt.Sprintf("if a node dies, %s fails over without losing a commit, but %s would go back in time to a snapshot: "+
+				"database rows may then refer to files or records that no longer exist. More frequent snapshots (the setting every) narrow the gap", server.Name, shortList(names)))
 		}
 	}
 	return warnings

@@ -30,7 +30,7 @@ func (c *composer) isHost(address string) bool {
 func (c *composer) lacksAddress(s *config.Service, id string) string {
 	addresses := publishedAddresses(s)
 	if slices.ContainsFunc(addresses, c.isHost) && !slices.Contains(addresses, c.in.State.Nodes.At(id).Host) {
-		return "it does not have the address " + shortList(addresses)
+		return "the node does not have the address " + shortList(addresses)
 	}
 	return ""
 }
@@ -43,8 +43,8 @@ func (c *composer) checkPublished(s *config.Service, node string) {
 	}
 	if !s.All && len(c.candidates(s)) > s.Instances {
 		c.fail(s.Range, fmt.Sprintf("service %q is published at %s, and it is not known which node has that address", s.Name, shortList(addresses)),
-			"Pin the service to that node; in a Compose file: x-isonomia: {placement: {nodes: [NODE]}}.")
+			"Pin the service to the node that has the address. In a Compose file: x-isonomia: {placement: {nodes: [NODE]}}.")
 	} else if c.current(s.Name, node) == nil {
-		c.warnOnce("%s answers at %s only if %s has that address", s.Name, shortList(addresses), c.in.State.NodeName(node))
+		c.warnOnce("%s is reachable at %s only if node %s has that address", s.Name, shortList(addresses), c.in.State.NodeName(node))
 	}
 }

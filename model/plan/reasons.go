@@ -22,7 +22,7 @@ func PlacementReasons(s *state.State, in state.Intent, m *config.Model) map[stri
 	for r := range s.SystemRefs(in.System) {
 		service := c.named[r.Service]
 		if service == nil || r.Obsolete {
-			reasons[r.Key] = []string{"it is left from an earlier generation"}
+			reasons[r.Key] = []string{"the instance is left over from an earlier deployment"}
 			continue
 		}
 		reasons[r.Key] = append(c.ties(service, r.InstanceSpec), c.choice(service, r.Node, common))
@@ -47,35 +47,35 @@ func (c *composer) commonNodes() map[*group][]string {
 // ties returns the rules and facts that narrow the choice of an instance's node.
 func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string) {
 	if pins, applies := c.writtenPin(s); applies && len(pins) > 0 {
-		ties = append(ties, "it is pinned to "+shortList(pins))
+		ties = append(ties, "the service is pinned to "+shortList(pins))
 	}
 	if r.Home != "" && r.Home != r.Node {
-		ties = append(ties, "it stands in for the instance on "+c.in.State.NodeName(r.Home))
+		ties = append(ties, "this instance temporarily replaces the instance on "+c.in.State.NodeName(r.Home))
 	}
 	if c.in.custodian(s) == r.Node {
-		ties = append(ties, "its data are on this node")
+		ties = append(ties, "the service's data is on this node")
 	}
 	var users []string
 	if g := c.bound[s.Name]; g != nil {
 		for _, use := range g.uses {
 			if use.service == s {
-				ties = append(ties, fmt.Sprintf("it must be beside %s, of which it uses %s", use.target.Name, use))
+				ties = append(ties, fmt.Sprintf("the service must run on the same node as %s, because it uses %s of that service", use.target.Name, use))
 			} else if use.target == s && g.single {
 				users = append(users, use.service.Name)
 			}
 		}
 	}
 	if len(users) > 0 {
-		ties = append(ties, "it is placed together with "+shortList(users))
+		ties = append(ties, "the service is placed together with "+shortList(users))
 	}
 	for _, k := range s.Constraints {
-		ties = append(ties, "its node must meet "+k.Text)
+		ties = append(ties, "the node must meet the constraint "+k.Text)
 	}
 	for _, attribute := range s.Distinct {
-		ties = append(ties, "each instance needs a different "+attribute)
+		ties = append(ties, "each instance needs a node with a different "+attribute)
 	}
 	for _, apart := range s.Apart {
-		ties = append(ties, fmt.Sprintf("it may not share a %s with %s", cmp.Or(apart.Attribute, "node"), shortList(apart.Services)))
+		ties = append(ties, fmt.Sprintf("the service may not share a %s with %s", cmp.Or(apart.Attribute, "node"), shortList(apart.Services)))
 	}
 	return ties
 }
@@ -84,16 +84,16 @@ func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string)
 func (c *composer) choice(s *config.Service, node string, common map[*group][]string) string {
 	fitting := c.fitting(s)
 	if !slices.Contains(fitting, node) {
-		return "this node no longer suits it: " + cmp.Or(c.refusal(s, node), lackOf(s, c.info[node]), "it is no member")
+		return "this node no longer suits the service: " + cmp.Or(c.refusal(s, node), lackOf(s, c.info[node]), "the node is not a member of the cluster")
 	}
 	if g := c.bound[s.Name]; g != nil && g.single {
 		fitting = common[g]
 	}
 	switch {
 	case len(fitting) <= 1:
-		return "no other node suits it"
+		return "no other node suits the service"
 	case s.All || s.Instances >= len(fitting):
-		return "it is wanted on every node that suits it"
+		return "the service runs on every node that suits it"
 	}
-	return fmt.Sprintf("%d nodes suit it, and the strategy %s chooses among them", len(fitting), c.in.Model.Distribution.Strategy)
+	return fmt.Sprintf("%d nodes suit the service, and the placement strategy %s chooses among them", len(fitting), c.in.Model.Distribution.Strategy)
 }

@@ -169,7 +169,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 			c.describeData(r)
 		} else if s := c.model.Service(name); s != nil && c.Old.ConvertsFrom(key, s.DataVolume()) != "" {
 			c.describeData(r)
-			c.services[name].note("it was gaining or losing its replicas: choose an earlier backup")
+			c.services[name].note("replicas were being added to or removed from the service when the backup was made: choose an earlier backup")
 		}
 		if r.ServerSQL || r.Carrier != "" || len(r.Snapshots) > 0 {
 			states = append(states, r)
@@ -186,11 +186,11 @@ func (c *recoverer) describeData(r state.RecoveredState) {
 	}
 	if r.Carrier != "" {
 		_, server, _ := state.SplitCustodyKey(r.Carrier)
-		s.note("its data come with those of %s", server)
+		s.note("the service's data is restored as part of %s", server)
 		return
 	}
 	if s.NoData = len(r.Snapshots) == 0; s.NoData {
-		s.note("the backup has none of its data")
+		s.note("the backup contains none of the service's data")
 		return
 	}
 	s.Snapshot = &r.Snapshots[len(r.Snapshots)-1]
@@ -224,13 +224,13 @@ func (c *recoverer) doneJobs() (done []string) {
 		runs := c.Old.ServiceInstances(c.System, job.Name)
 		i := slices.IndexFunc(runs, func(r state.Instance) bool { return r.Phase == state.Done })
 		if i < 0 {
-			job.note("it was not done, and runs only by hand")
+			job.note("the job had not finished when the backup was made, and runs only if you start it")
 			continue
 		}
 		done = append(done, job.Name)
 		for _, name := range SortedValues(c.model.Service(job.Name).DependsOn) {
 			if s := c.services[name]; s != nil && s.Snapshot != nil && s.Snapshot.At.Before(runs[i].At) {
-				job.note("the snapshot of %s is from before its last run: run it by hand if that matters", name)
+				job.note("the snapshot of %s is older than the last run of this job: run the job again if necessary", name)
 			}
 		}
 	}
@@ -256,7 +256,7 @@ const maxWaiverTrials = 200
 func (c *recoverer) waive() {
 	for _, w := range c.neededWaivers() {
 		c.fit.Waived = append(c.fit.Waived, w)
-		c.services[w.Service].note("its %s cannot be met here, and is ignored", w.Rule)
+		c.services[w.Service].note("the service's %s cannot be met in this cluster, and is ignored", w.Rule)
 	}
 }
 
@@ -305,7 +305,7 @@ func (c *recoverer) scaleDown() {
 	for _, s := range trial.services {
 		if n := len(trial.where[s.Name]); n > 0 && n < s.Instances {
 			c.compose.Scaled = WithCount(c.compose.Scaled, s.Name, n)
-			c.services[s.Name].note("it is scaled from %d instances to %d", s.Instances, n)
+			c.services[s.Name].note("the service is scaled down from %d instances to %d", s.Instances, n)
 		}
 	}
 }
@@ -324,11 +324,11 @@ func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
 		s.Nodes = append(s.Nodes, r.Node)
 		for _, port := range state.SortedKeys(r.Spec.Ports) {
 			if n := r.Spec.Ports[port]; !slices.Contains(had[r.Service], n) {
-				s.note("its port %s on %s gets another number, %d", port, c.State.NodeName(r.Node), n)
+				s.note("the service's port %s on %s gets the new number %d", port, c.State.NodeName(r.Node), n)
 			}
 		}
 		if t := types.Of(s.Type); !r.Managed && t.Migrates && len(s.Nodes) == 1 {
-			s.note("its state is not managed, so no backup has it")
+			s.note("Isonomia does not manage the service's data, so no backup contains that data")
 		}
 	}
 	why := c.waiving(c.fit.Waived).whyUnplaced()
@@ -339,19 +339,19 @@ func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
 			c.fit.Stopped = append(c.fit.Stopped, s.Name)
 		}
 		if len(why[name]) == 0 {
-			s.note("it waits for a service that has no node")
+			s.note("the service waits for another service that no node can run")
 		}
 	}
 }
 
 func (c *recoverer) warnings(m Manifest) (all []string) {
 	if sys := c.Old.Systems.At(c.System); sys.Settled != sys.Intent {
-		all = append(all, fmt.Sprintf("a deployment was under way; generation %d comes back", c.intent.Last))
+		all = append(all, fmt.Sprintf("a deployment was in progress when the backup was made; generation %d is restored", c.intent.Last))
 	}
 	chosen := InStepAmong(c.Old, c.Snapshots, c.System, AfterLoss)
 	for _, snap := range SortedValues(chosen) {
 		if apart := OutOfStep(c.Old, chosen, snap); len(apart) > 0 {
-			all = append(all, fmt.Sprintf("the data of %s are not of one moment with those of %s", snap.Service, strings.Join(apart, ", ")))
+			all = append(all, fmt.Sprintf("the snapshot of %s was not taken at the same moment as the snapshots of %s", snap.Service, strings.Join(apart, ", ")))
 			break
 		}
 	}
@@ -360,12 +360,12 @@ func (c *recoverer) warnings(m Manifest) (all []string) {
 	}
 	for _, node := range state.SortedKeys(c.fit.Attributes) {
 		for _, name := range state.SortedKeys(c.fit.Attributes[node]) {
-			all = append(all, fmt.Sprintf("%s counts as having %s = %q, like the node that it replaces", node, name, c.fit.Attributes[node][name]))
+			all = append(all, fmt.Sprintf("node %s is treated as having %s = %q, like the node that it replaces", node, name, c.fit.Attributes[node][name]))
 		}
 	}
 	renames := slices.ContainsFunc(state.SortedKeys(c.Nodes), func(name string) bool { return c.Nodes[name] != name })
 	if renames && slices.ContainsFunc(SortedValues(c.intent.Source.Files), func(text []byte) bool { return bytes.Contains(text, []byte("node.name")) }) {
-		all = append(all, "the model reads node.name, which gives the new names")
+		all = append(all, "the model uses node.name, which now returns the names of the new nodes")
 	}
 	return all
 }

@@ -16,14 +16,14 @@ func MapNodes(old, now *state.State, given map[string]string) (map[string]string
 	from, to := nodesByName(old), nodesByName(now)
 	maps.DeleteFunc(to, func(_ string, n state.Node) bool { return !n.Takes() })
 	if len(to) == 0 {
-		return nil, fmt.Errorf("none of the %d nodes takes services", now.Nodes.Len())
+		return nil, fmt.Errorf("none of the %d nodes of this cluster is available to run services", now.Nodes.Len())
 	}
 	for _, name := range state.SortedKeys(given) {
 		if _, ok := from[name]; !ok {
 			return nil, fmt.Errorf("the backup has no node %q, only %s", name, strings.Join(state.SortedKeys(from), ", "))
 		}
 		if _, ok := to[given[name]]; !ok {
-			return nil, fmt.Errorf("no node %q takes services here, only %s", given[name], strings.Join(state.SortedKeys(to), ", "))
+			return nil, fmt.Errorf("this cluster has no node %q that can run services, only %s", given[name], strings.Join(state.SortedKeys(to), ", "))
 		}
 	}
 	names, load := map[string]string{}, map[string]int{}

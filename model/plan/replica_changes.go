@@ -13,15 +13,15 @@ func describeMove(s *state.State, old, r state.InstanceSpec) string {
 	switch {
 	case !r.Managed:
 	case r.OnMirror() && old.OnMirror():
-		return "its data follow the mirror"
+		return "its data moves with the mirrored disk"
 	case r.OnMirror():
-		return "its data move onto the mirror"
+		return "its data moves onto the mirror"
 	case old.OnMirror():
-		return "its data move off the mirror"
+		return "its data moves off the mirror"
 	case r.Carrier != old.Carrier:
-		return fmt.Sprintf("its data are dumped, and loaded into %s", describeCarrier(r.Carrier))
+		return fmt.Sprintf("its data is dumped, and loaded into %s", describeCarrier(r.Carrier))
 	case r.Carrier != "":
-		return "its data follow " + r.Guest
+		return "its data moves with " + r.Guest
 	case all.Promoting && all.Primary == r.Node:
 		return fmt.Sprintf("the replica on %s is promoted", s.NodeName(r.Node))
 	case held.Node != old.Node:

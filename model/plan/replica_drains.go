@@ -33,16 +33,16 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 			if !s.Nodes.At(node).Draining {
 				continue
 			}
-			stays, why := true, "is not replaced while the primary does not run"
+			stays, why := true, "is not replaced while the primary is not running"
 			switch x := deployedChoice(parse, s, component); {
 			case x == nil || s.Nodes.At(all.Primary).Down || newestOf(s, component).Halted != "":
 			case len(x.filled(all.Nodes())) < x.server.State.Replicas:
 				why = "cannot be replaced (" + x.describeObstacles() + ")"
 			case state.IsMirror(component):
 				stays = false
-				why = "moves to another node; the data are not mirrored until that is in sync"
+				why = "moves to another node; the data is not mirrored until the new replica is in sync"
 			default:
-				stays, why = false, "goes once another one is in sync"
+				stays, why = false, "is removed once another replica is in sync"
 			}
 			found = append(found, DrainedReplica{service, node, stays, fmt.Sprintf("the replica of %s on %s %s", service, s.NodeName(node), why), component})
 		}
@@ -56,9 +56,9 @@ func awaitedSuccessor(s *state.State, component string, successor state.Replica)
 	r := DrainedReplica{Service: state.MirrorService, Node: successor.Replaces, Stays: true, component: component}
 	switch {
 	case s.Nodes.At(successor.Node).Down || s.Nodes.At(s.Replication.At(component).Primary).Down:
-		r.Message = fmt.Sprintf("the new replica of %s on %s is not filled while a node of the mirror is down", r.Service, name)
+		r.Message = fmt.Sprintf("the new replica of %s on %s cannot receive data while a node of the mirror is down", r.Service, name)
 	case successor.Problem != "":
-		r.Message = fmt.Sprintf("the new replica of %s on %s fails (%s)", r.Service, name, successor.Problem)
+		r.Message = fmt.Sprintf("the new replica of %s on %s is failing (%s)", r.Service, name, successor.Problem)
 	default:
 		r.Stays = false
 		r.Message = fmt.Sprintf("the new replica of %s on %s is not in sync yet", r.Service, name)
@@ -83,9 +83,9 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 			case !r.Stays, isLast && s.Nodes.At(all.Primary).Down:
 				return r.Message
 			case isNeeded && state.IsMirror(r.component):
-				return r.Message + ", and the mirror is strict: add a node, or remove strict"
+				return r.Message + ", and the mirror is strict, so it accepts no writes without a replica: add a node, or remove strict"
 			case isNeeded:
-				return r.Message + ", and its server is strict: add a node, or remove strict"
+				return r.Message + ", and the database server is strict, so it accepts no commits without a replica: add a node, or remove strict"
 			}
 		}
 	}

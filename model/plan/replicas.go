@@ -73,19 +73,19 @@ func (x *replicaChoice) obstacle(id string) string {
 	replica, has := x.now.Replica(id)
 	switch {
 	case n.Left || n.Removed:
-		return "it has left the cluster"
+		return "the node has left the cluster"
 	case n.Down && (n.Fenced || !has):
-		return "it is down"
+		return "the node is down"
 	case n.Draining:
-		return "it is drained"
+		return "the node is drained"
 	case x.excluded[id] == "" && !x.trusted.Allows(id, x.in.component(x.server), HoldReplica):
-		return "it is a worker that the pin does not name"
+		return "the node is a worker, and the service is not pinned to it"
 	case slices.Contains(x.failing, id):
 		return replica.Problem
 	case !has && n.TakesNothingNew() != "", n.Sick != "" && replica.Status != state.Sync:
 		return n.TakesNothingNew()
 	case x.server.HasClosedPort() && !n.Redirects() && x.shutsOut(x.now.Primary, id):
-		return "it cannot reach the primary's closed port, which takes an agent with root and BPF"
+		return "the node cannot reach the primary's closed (cluster-only) port, because that requires an agent with root and BPF"
 	}
 	why := cmp.Or(x.excluded[id], x.cannotRead(x.server, majors{x.major, x.major}, x.now.Primary, id), x.portConflict(x.server, id))
 	if why != "" || has {
@@ -94,7 +94,7 @@ func (x *replicaChoice) obstacle(id string) string {
 	needs := x.replicaNeeds(x.server, id)
 	for _, name := range state.SortedKeys(needs) {
 		if x.capacity(id, name)-x.taken[id][name] < needs[name] {
-			return "it has not enough " + name + " left"
+			return "the node does not have enough " + name + " left"
 		}
 	}
 	return ""
@@ -215,7 +215,7 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 }
 
 // ReplicaObstacles returns the nodes that cannot have a replica of a server, in name order, each with a reason such as
-// "it has PostgreSQL 17, and the data are of 15".
+// "the node has PostgreSQL 17, but the data needs version 15".
 func ReplicaObstacles(parse config.Parser, s *state.State, component string) []NodeReason {
 	if x := deployedChoice(parse, s, component); x != nil {
 		return x.obstacles()
@@ -229,7 +229,7 @@ func (x *replicaChoice) describeObstacles() string {
 	for _, o := range all[:min(len(all), maxObstacles)] {
 		reasons = append(reasons, x.info[o.Node].Name+": "+o.Why)
 	}
-	return cmp.Or(strings.Join(reasons, "; "), "the cluster has no further node")
+	return cmp.Or(strings.Join(reasons, "; "), "the cluster has no other node")
 }
 
 // checkReplicas says which servers will lack replicas.
@@ -262,7 +262,7 @@ func (c *composer) checkReplicas() {
 		}
 		for _, id := range x.trusted.MisplacedReplicas(c.in.component(s)) {
 			if x.excluded[id] == "" && s.State.Replicas > 0 {
-				c.warn("%s has a replica on the worker %s, which its pin does not name: that goes once another one is in sync", s.Name, c.info[id].Name)
+				c.warn("%s has a replica on the worker %s, which is not in the service's pin: that replica is removed once another replica is in sync", s.Name, c.info[id].Name)
 			}
 		}
 		if len(ids) < s.State.Replicas {
@@ -273,7 +273,7 @@ func (c *composer) checkReplicas() {
 
 func (x *replicaChoice) warnOfExtensions(id string) {
 	if missing := missingExtensions(x.in.State, x.major, x.now.Primary, id); len(missing) > 0 && !x.server.IsMirror() {
-		x.warn("%s lacks extensions of PostgreSQL that %s has (%s): install those that %s uses", x.info[id].Name, x.info[x.now.Primary].Name, shortList(missing), x.server.Name)
+		x.warn("node %s lacks PostgreSQL extensions that node %s has (%s): install the extensions that %s uses", x.info[id].Name, x.info[x.now.Primary].Name, shortList(missing), x.server.Name)
 	}
 }
 
@@ -291,10 +291,10 @@ func (x *replicaChoice) tellShortage(possible int) {
 		return x.in.State.Nodes.At(id).Takes() && !tolerated
 	})
 	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(kept) >= s.State.Replicas {
-		x.warn("%s has replicas = %d, and nodes for %d (%s)", s.Name, s.State.Replicas, possible, x.describeObstacles())
+		x.warn("%s has replicas = %d, but there are suitable nodes for only %d (%s)", s.Name, s.State.Replicas, possible, x.describeObstacles())
 		return
 	}
-	d := config.Problem(s.Range, fmt.Sprintf("service %q is strict with replicas = %d, and there are nodes for %d", s.Name, s.State.Replicas, possible), "Add a node, lower replicas, or remove strict.")
+	d := config.Problem(s.Range, fmt.Sprintf("service %q is strict with replicas = %d, but there are suitable nodes for only %d", s.Name, s.State.Replicas, possible), "Add a node, lower replicas, or remove strict.")
 	d.Detail = x.describeObstacles() + "."
 	x.diags = append(x.diags, d)
 }

@@ -204,7 +204,7 @@ func describeReturn(s *state.State, r state.InstanceSpec, returns []state.Return
 			continue
 		}
 		if back.Stays && r.Replicates {
-			return "its data are converted; they are kept as a snapshot first"
+			return "its data is converted, after a snapshot has been taken"
 		}
 		snap, ok := s.SnapshotByID(r.CustodyKey(), back.Snapshot)
 		if !ok {

@@ -38,8 +38,8 @@ func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
 	}
 	checkSQLRights(c, s, r)
 	if why := c.in.deniedRights(s, rights.Of(r.Spec), r.Node); why != "" {
-		c.fail(s.Range, fmt.Sprintf("the settings of service %q ask too much of node %s: it %s", s.Name, c.in.State.NodeName(r.Node), why),
-			"Change the settings, start that agent with the flag, or pin the service to nodes that have it.")
+		c.fail(s.Range, fmt.Sprintf("the settings of service %q need a permission that node %s does not grant: the node %s", s.Name, c.in.State.NodeName(r.Node), why),
+			"Change the settings, start that node's agent with the flag shown, or pin the service to nodes that grant the permission.")
 	}
 }
 
@@ -70,7 +70,7 @@ func (p *Plan) tellRights(s *state.State) []string {
 	for _, service := range state.SortedKeys(on) {
 		slices.Sort(on[service])
 		if nodes := strings.Join(on[service], ", "); asked[service].Root {
-			out = append(out, fmt.Sprintf("%s runs as root on %s: it may do everything there", service, nodes))
+			out = append(out, fmt.Sprintf("%s runs as root on %s, so the service has full control there", service, nodes))
 		} else {
 			out = append(out, fmt.Sprintf("%s %s on %s", service, asked[service].Gains(), nodes))
 		}
@@ -100,7 +100,7 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	}
 	var out []string
 	for _, node := range state.SortedKeys(free) {
-		why := "its agent has no control group that can; isonomia doctor on that node says what to do"
+		why := "the node's agent has no cgroup that can enforce the limit; run isonomia doctor on that node to see what to do"
 		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
 			why = oldKeeper(node)
 		}
@@ -113,7 +113,7 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 func (p *Plan) tellAdoptions(s *state.State) (out []string) {
 	for _, r := range p.Added {
 		if types.Adopt.In(r.Spec.Settings) == "true" && !s.Custody.Has(r.CustodyKey()) {
-			out = append(out, fmt.Sprintf("%s takes over its database if %s has one of that name already, after a snapshot of it", r.Service, s.NodeName(r.Node)))
+			out = append(out, fmt.Sprintf("%s takes over an existing database if %s already has one of the same name; a snapshot of that database is taken first", r.Service, s.NodeName(r.Node)))
 		}
 	}
 	return out

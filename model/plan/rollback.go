@@ -48,7 +48,7 @@ func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
 		if slices.ContainsFunc(s.ServiceInstances(in.System, c.Service), func(r state.Instance) bool { return isAbandonedRun(s, r) }) {
 			return DescribeOrphanedJob(c.Service) + ": run it again"
 		}
-		return p.whyLeft(s, c.Service, c.Node) + ", and no other may run it now"
+		return p.whyLeft(s, c.Service, c.Node) + ", and no other node may run the service now"
 	})
 	return p
 }
@@ -77,7 +77,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	}
 	in, ok := s.Intent(system, target)
 	if !ok {
-		return Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "See history for what can be gone back to.")}
+		return Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "To list the generations that you can roll back to, run isonomia history.")}
 	}
 	specs, complete := IntentInstances(s, in)
 	specs = withoutJobs(specs)

@@ -77,13 +77,13 @@ func (r SecretsOfRollback) Warnings(keep bool) (warnings []string) {
 		}
 	}
 	if keep {
-		add(append(state.SortedKeys(r.Restored), r.Lost...), "these secrets keep their present values, although an undone deployment has set them: %s")
+		add(append(state.SortedKeys(r.Restored), r.Lost...), "these secrets keep their current values, although they were set by a deployment that is being rolled back: %s")
 		return warnings
 	}
 	if len(r.Restored) > 0 {
 		warnings = append(warnings, DescribeWithdrawn(state.SortedKeys(r.Restored))+". If you have changed a password on purpose, for example in a database, add --keep-secrets")
 	}
 	add(r.Lost, "these secrets cannot be rolled back, because their earlier values are no longer kept: %s")
-	add(r.SetByHand, "these secrets keep their present values, because they were set by hand or by an earlier release: %s")
+	add(r.SetByHand, "these secrets keep their current values, because they were set manually or by an earlier release of Isonomia: %s")
 	return warnings
 }

@@ -26,12 +26,12 @@ func violated(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 		if !has {
 			return ""
 		}
-		return because(k, fmt.Sprintf("its %s is %q", k.Attribute, v.Text))
+		return because(k, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text))
 	}
 	if !has {
-		return because(k, "it has no "+k.Attribute)
+		return because(k, "the node has no "+k.Attribute)
 	}
-	ok, why := true, fmt.Sprintf("its %s is %q", k.Attribute, v.Text)
+	ok, why := true, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text)
 	switch k.Operator {
 	case config.OpEqual, config.OpIn:
 		ok = slices.Contains(k.Values, v.Text)
@@ -59,7 +59,7 @@ func because(k *config.Constraint, why string) string {
 func compares(k *config.Constraint, text, why string) (bool, string) {
 	have, err := quantity.Parse(text)
 	if err != nil {
-		return false, why + ", which is no number"
+		return false, why + ", which is not a number"
 	}
 	want, _ := quantity.Parse(k.Values[0]) // checked when the model was parsed
 	switch k.Operator {
@@ -85,9 +85,9 @@ func exprViolated(k *config.Constraint, n NodeInfo, budget *config.Budget) strin
 	case diags.HasErrors():
 		return because(k, diags[0].Summary)
 	case !known:
-		return because(k, "it is neither true nor false here")
+		return because(k, "the expression is neither true nor false on this node")
 	case !holds:
-		return because(k, "it is false here")
+		return because(k, "the expression is false on this node")
 	}
 	return ""
 }

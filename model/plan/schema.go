@@ -19,7 +19,7 @@ func (in *Compose) changeSchemas(services []*config.Service) (warnings []string,
 			continue
 		}
 		if in.firstChanged(s.Name) {
-			warnings = append(warnings, fmt.Sprintf("the *.sql files of %s changed, but they only fill a new database, and this one exists: put the change into a file in %s/ of its package", s.Name, migration.Dir))
+			warnings = append(warnings, fmt.Sprintf("the *.sql files of %s changed, but they run only in a new database, and the database already exists: put the change into a file in %s/ of the service's package", s.Name, migration.Dir))
 		}
 		if slices.ContainsFunc(in.Returns, func(r state.Return) bool { return r.Service == s.Name }) {
 			continue // the snapshot brings its own schema
@@ -27,8 +27,8 @@ func (in *Compose) changeSchemas(services []*config.Service) (warnings []string,
 		now := schemaNow(in.State, in.System, s.Name)
 		switch migration.Between(now, in.Schemas[s.Name]) {
 		case migration.Back:
-			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("the data of %q had migration %s, with which this version does not work", s.Name, now.Last),
-				"Deploy a version that works with it. Or restore the old data with isonomia rollback --with-state; the present data are kept as a snapshot."))
+			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("the database of %q has had migration %s applied, and this version of the service does not work with that migration", s.Name, now.Last),
+				"Deploy a version that works with the migration, or restore the old data with isonomia rollback --with-state. The current data is then kept as a snapshot."))
 		case migration.Forward:
 			if held.Next == "" {
 				in.Returns = append(slices.Clip(in.Returns), state.Return{Service: s.Name, Container: s.Type, Stays: true,

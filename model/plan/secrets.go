@@ -66,7 +66,7 @@ func given(s *config.Service, sp state.Spec, known config.Secrets, makes bool) (
 	diags = rep.Result()
 	for _, text := range append(seen, sp.Dir) {
 		if names := state.SecretsIn(text); len(names) > 0 {
-			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("everybody on its node could read secret %s in a command of service %q", names[0], s.Name), "Give it to the program in env."))
+			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("every user on the node could read secret %s, because it appears in a command line of service %q", names[0], s.Name), "Pass the secret to the program in env instead."))
 		}
 	}
 	return versions, diags
@@ -113,7 +113,7 @@ func (p *Plan) tellPasswords(s *state.State) (warnings []string) {
 			}
 			told[key] = true
 			secret := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-			warnings = append(warnings, fmt.Sprintf("%s of %s looks like a password, and every node of the cluster can read it: better isonomia secret set %s, and secret.%s in the model",
+			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: better isonomia secret set %s, and secret.%s in the model",
 				name, r.Service, secret, secret))
 		}
 	}

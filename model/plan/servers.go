@@ -170,15 +170,15 @@ type LoadError struct {
 }
 
 func (e *LoadError) Error() string {
-	return fmt.Sprintf("the data for %s are of %s, and do not load on %s, which has %s", e.Service, e.From, e.Node, e.To)
+	return fmt.Sprintf("the data for %s was written by %s, and cannot be loaded on %s, which has %s", e.Service, e.From, e.Node, e.To)
 }
 
 // Hint says what to do.
 func (e *LoadError) Hint() string {
 	if e.carrier != "" {
-		return fmt.Sprintf("Give service %q version = %d or later.", describeCarrier(e.carrier), types.MajorVersion(e.From))
+		return fmt.Sprintf("In service %q, set version = %d or later.", describeCarrier(e.carrier), types.MajorVersion(e.From))
 	}
-	return fmt.Sprintf("Install %s or later on %s, or choose a node that has it: isonomia infrastructure shows the versions.", e.From, e.Node)
+	return fmt.Sprintf("Install %s or later on %s, or choose a node that has that version. To see the installed versions, run isonomia infrastructure.", e.From, e.Node)
 }
 
 // CheckLoads returns the first of the instances whose server cannot load the data that it would get; nil if there is none.

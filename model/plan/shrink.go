@@ -74,7 +74,7 @@ func Shrink(d state.Drills) string {
 		case was == exempt, name == amountBytes && hasExempt: // such a table may be most of the size
 		case is >= was-is, was-is < least && (is > 0 || rows && exists && hasRows):
 		case rows && !exists:
-			tables = append(tables, fmt.Sprintf("table %s is gone (rows before: %d)", table, was))
+			tables = append(tables, fmt.Sprintf("table %s no longer exists (rows before: %d)", table, was))
 		case rows:
 			tables = append(tables, fmt.Sprintf("table %s went from %d to %d rows", table, was, is))
 		default:
@@ -117,7 +117,7 @@ func Exempt(d state.Drills, table string, may bool) (state.Drills, error) {
 				tables = append(tables, table)
 			}
 		}
-		return d, fmt.Errorf("no drill has counted a table %.200q; the last one has counted: %s", table, cmp.Or(strings.Join(tables, ", "), "none"))
+		return d, fmt.Errorf("no restore drill has counted the rows of a table %.200q; the last drill counted these tables: %s", table, cmp.Or(strings.Join(tables, ", "), "none"))
 	}
 	if d.Peak = raised(d.Peak, nil); may {
 		d.Peak[name] = exempt

@@ -107,16 +107,16 @@ func (c *composer) withholdSpare(s *config.Service, id string) {
 // whyNoSpare returns why a spare for the lost instance of s on a node would be useless or harmful; "" if it would not.
 func (c *composer) whyNoSpare(s *config.Service, id string) string {
 	if s.Instances > 1 && slices.Contains(linked(s), s.Name) {
-		return "its other instances know it by this address"
+		return "the other instances of the service know this instance by its address"
 	}
 	for _, name := range slices.Concat(SortedValues(s.DependsOn), s.ActivatesAfter) {
 		if t := c.named[name]; t != nil && c.isStranded(t) {
-			return "no other instance could start without " + name
+			return "a replacement instance could not start without " + name
 		}
 	}
 	for _, user := range c.usersOf(s.Name) {
 		if slices.ContainsFunc(c.previous[user.Name], func(from string) bool { return c.waitsOut(serviceOn{user.Name, from}, serviceOn{s.Name, id}) }) {
-			return "moving it would restart " + user.Name
+			return "moving the service would restart " + user.Name
 		}
 	}
 	return ""
@@ -179,7 +179,7 @@ func (l *layout) withUnreplaced(i int, ids []string) []string {
 	for _, id := range l.previous[l.units[i].services[0].Name] {
 		if (it.Everywhere || len(ids) < it.Copies) && l.mayWaitOn(i, id) && !slices.Contains(ids, id) {
 			ids = append(ids, id)
-			l.warnStays(i, id, "no other node can take it")
+			l.warnStays(i, id, "no other node can run the service")
 		}
 	}
 	return ids

@@ -34,7 +34,7 @@ func tellSQLRights(s *state.State, wanted specs) (out []string) {
 	}
 	for _, r := range wanted {
 		if r.Spec.Package != "" && types.Of(r.Spec.Type).HasLogin() && types.SQLRights.In(r.Spec.Settings) == "" && s.KeepsServerSQL(r.CustodyKey()) {
-			out = append(out, fmt.Sprintf("the SQL files of %s keep their rights on every database of the server: write %s = %q in its settings to confine them to their own, or %q to leave it so",
+			out = append(out, fmt.Sprintf("the SQL files of %s still have rights on every database of the server: set %s = %q in the service's settings to limit them to the service's own database, or %q to keep these rights",
 				r.Service, types.SQLRights, types.SQLDatabase, types.SQLServer))
 		}
 	}

@@ -62,7 +62,7 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 		}
 		_, its, why := takeOverAlone(s, mate.CustodyKey(), now)
 		if why != "" {
-			return state.TakeOver{}, 0, fmt.Sprintf("it leaves only together with %s, and of that one: %s", mate.Service, why)
+			return state.TakeOver{}, 0, fmt.Sprintf("the service can fail over only together with %s, which cannot fail over: %s", mate.Service, why)
 		}
 		wait = max(wait, its)
 	}
@@ -88,37 +88,37 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	wait, ever := takeOverAfter(policy)
 	switch {
 	case !member || !n.Down:
-		return cmd, 0, "its node is up"
+		return cmd, 0, "the service's node is up"
 	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):
-		return cmd, 0, "its data are already moving"
+		return cmd, 0, "the service's data is already moving"
 	case state.IsMirror(c.Carrier):
-		return cmd, 0, "its data follow the mirror"
+		return cmd, 0, "the service's data fails over together with the mirrored disk"
 	case c.Carrier != "":
-		return cmd, 0, "its data follow their server"
+		return cmd, 0, "the service's data fails over together with its database server"
 	case !ever && policy.TakeOver < 0:
-		return cmd, 0, "its model says take_over = \"never\""
+		return cmd, 0, "the service has the setting take_over = \"never\""
 	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
-		return cmd, 0, "only a replica that is in sync takes its place"
+		return cmd, 0, "only a replica that is in sync can replace the primary"
 	case !ever:
-		return cmd, 0, "it has no schedule of snapshots (every) with copies on other nodes" + byHand(s, key, holder)
+		return cmd, 0, "the service has no snapshot schedule (the setting every) with copies on other nodes" + byHand(s, key, holder)
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):
-		return cmd, 0, "it is not deployed"
+		return cmd, 0, "the service is not deployed"
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
-		return cmd, 0, "it has no lease there, so it may still be running" + byHand(s, key, holder)
+		return cmd, 0, "the service runs without a lease (a time-limited permission to run), so it may still be running on the unreachable node" + byHand(s, key, holder)
 	}
 	if path := pathHolder(s, system, service, holder); path != "" {
-		return cmd, 0, "it is used together with " + path + ", which only its node has"
+		return cmd, 0, "the service is used together with " + path + ", which exists only on the node that is down"
 	}
 	copies := s.Copies(key)
 	best, ok := copies.Best(loadsUnasked(policy))
 	snap := best.Snapshot
 	switch age := now.Sub(snap.At); {
 	case !ok && slices.ContainsFunc(copies, func(x state.Copy) bool { return x.InReach && x.Snapshot.Bad() }):
-		return cmd, 0, "its snapshots on other nodes have failed their verification"
+		return cmd, 0, "the service's snapshots on other nodes have failed their verification"
 	case !ok:
-		return cmd, 0, "no other node that is up has a snapshot of it"
+		return cmd, 0, "no other node that is up has a snapshot of the service"
 	case policy.Every > 0 && age > mayLose(policy, wait):
-		return cmd, 0, fmt.Sprintf("the newest usable snapshot elsewhere was taken at %s, and is older than twice its schedule", snap.At.UTC().Format(time.RFC3339))
+		return cmd, 0, fmt.Sprintf("the newest usable snapshot on another node was taken at %s, and is older than twice the snapshot interval", snap.At.UTC().Format(time.RFC3339))
 	case !n.Fenced:
 		return cmd, 0, "the cluster is still waiting to see whether the node comes back"
 	}
@@ -128,7 +128,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 // byHand continues a reason against an automatic takeover with what a person can do.
 func byHand(s *state.State, key, holder string) string {
 	if _, ok := s.Copies(key).Best(state.Copy.Loads); !ok {
-		return "; no other node that is up has a usable snapshot of it, so start " + s.NodeName(holder) + " again"
+		return "; no other node that is up has a usable snapshot of the service, so start " + s.NodeName(holder) + " again"
 	}
 	system, service, _ := state.SplitCustodyKey(key)
 	stranded := 0
@@ -152,7 +152,7 @@ func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 		return fmt.Sprintf("its state goes on from snapshot %d of the backup, of %s", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 	}
 	if s.Nodes.At(node).Saved[snap.CustodyKey()] == snap.Key() {
-		return fmt.Sprintf("it continues from snapshot %d, which has all writes up to the shutdown of %s", snap.Generation, s.NodeName(node))
+		return fmt.Sprintf("the service continues from snapshot %d, which contains all writes up to the shutdown of %s", snap.Generation, s.NodeName(node))
 	}
 	return fmt.Sprintf("its state goes on from snapshot %d, of %s: what was written after that is on %s only",
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))

@@ -86,10 +86,10 @@ func (p *Plan) stopRule(old *state.Update, r state.InstanceSpec) {
 	}
 	var reasons []string
 	if !slices.Equal(old.Lock, u.Lock) || !slices.Equal(old.Unlock, u.Unlock) || old.LockFor != u.LockFor {
-		reasons = append(reasons, "its lock changed")
+		reasons = append(reasons, "its update lock changed")
 	}
 	if old.Drain != u.Drain {
-		reasons = append(reasons, "its drain time changed")
+		reasons = append(reasons, "its drain time (for open connections to finish) changed")
 	}
 	if len(reasons) > 0 {
 		p.StopRules = append(p.StopRules, state.StopRule{Instance: r.Key, Drain: u.Drain, Lock: u.Lock, Unlock: u.Unlock, LockFor: u.LockFor})

@@ -223,7 +223,7 @@ func (c *composer) tellPublicMoves(s *config.Service, r state.InstanceSpec) {
 			return was != nil && !slices.Contains(c.where[t.Name], node) && (!was.Managed || was.Spec.Timeline == c.in.timeline(t.Name, t.Type))
 		}
 		if l := listener(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.onlyByName(s, l) && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
-			c.warnOnce(`%s restarts because the public address of %s changes; expose = "cluster" on the port of %s avoids that in later moves`, s.Name, t.Name, l.Name)
+			c.warnOnce(`%s restarts because the public address of %s changes; to avoid such restarts in later moves, set expose = "cluster" on the port of %s`, s.Name, t.Name, l.Name)
 		}
 	}
 }

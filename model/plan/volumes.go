@@ -37,7 +37,7 @@ func (c *composer) resolveVolumes(s *config.Service, sp *state.Spec) {
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
 		if !old.Obsolete && old.Managed && old.Spec.Type == s.Type && old.Spec.Package != sp.Package {
 			if sp.Package = old.Spec.Package; !c.in.Adapt && len(s.Packages) > 0 {
-				c.warn("volume %s keeps its data: its package has changed, but fills only a new volume", s.Name)
+				c.warn("volume %s keeps its data: the files in its package have changed, but they are copied only into a new volume", s.Name)
 			}
 		}
 	}

@@ -48,6 +48,6 @@ func migrationUndone(s *state.State, failed state.Generation, snap state.Snapsho
 }
 
 func (b WayBack) String() string {
-	return fmt.Sprintf("the new version may have changed the data of %s. To get them back as they were before it, without what was written since: isonomia rollback --with-state --to %d --system %s",
+	return fmt.Sprintf("the new version may have changed the data of %s. To restore the data from before that version, and discard what was written since: isonomia rollback --with-state --to %d --system %s",
 		strings.Join(b.Services, ", "), b.Generation, b.System)
 }

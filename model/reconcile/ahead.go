@@ -54,13 +54,13 @@ type SaveReason struct {
 func WhySaved(s *state.State, r state.Instance) SaveReason {
 	switch custody := s.Custody.At(r.CustodyKey()); {
 	case custody.Wanted != "":
-		return SaveReason{"its data return to a snapshot", "before it returns to an earlier snapshot"}
+		return SaveReason{"its data will be restored from a snapshot", "before it returns to an earlier snapshot"}
 	case custody.Next != "" && types.Of(r.Spec.Type).HasMajor():
 		return SaveReason{"its major version changes", "before its major upgrade"}
 	case custody.Next != "":
 		return SaveReason{"its schema changes", "before its schema changes"}
 	case state.MovesTo(s, r.InstanceSpec) == r.Node && types.Of(r.Spec.Type).StateDir:
-		return SaveReason{"its state moves to another disk", "moves onto the mirror or off it"}
+		return SaveReason{"its data moves to another disk", "moves onto the mirror or off it"}
 	case state.MovesTo(s, r.InstanceSpec) == r.Node:
 		return SaveReason{"its state moves to another server", "moves to another server"}
 	case state.MustMove(s, r.InstanceSpec):

@@ -32,7 +32,7 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	}
 	switch {
 	case s.IsLost(r.CustodyKey()) && (r.Carrier == "" || r.OnMirror() && s.CarrierIsWith(r)):
-		return "an old copy of data that were lost with " + s.NodeName(held.LostWith), false
+		return "an old copy of data that was lost with node " + s.NodeName(held.LostWith), false
 	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
 		return "", false
 	case r.Carrier != "" && !s.CarrierIsWith(r), slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
@@ -44,11 +44,11 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // the new copy may not serve yet
 		return "", false
 	case r.OnMirror():
-		return "the service's data have left the mirror", false
+		return "the service's data has been moved off the mirror", false
 	case state.IsMirror(held.Carrier):
-		return "the service's data are on the mirror now", false
+		return "the service's data is on the mirror now", false
 	}
-	return fmt.Sprintf("its state is in another server now, on %s", s.NodeName(held.Node)), false
+	return fmt.Sprintf("the service's data is now in another database server, on %s", s.NodeName(held.Node)), false
 }
 
 func isDeploying(s *state.State, system string) bool {

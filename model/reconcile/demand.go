@@ -32,9 +32,9 @@ func (t *turn) rest(r state.Instance) bool {
 	if r.OnDemand == nil || !done && !t.own.Idle[r.Key] || state.CanSleep(t.s, r) != "" {
 		return false
 	}
-	why := fmt.Sprintf("nobody has used it for %v", r.OnDemand.Idle)
+	why := fmt.Sprintf("the service has not been used for %v", r.OnDemand.Idle)
 	if done {
-		why = "it has ended itself"
+		why = "the program has exited on its own"
 	}
 	t.add(Step{Kind: StepSleep, Instance: r.Key, Generation: t.generation(r), Reason: why})
 	return true
@@ -88,28 +88,28 @@ func (t *turn) asleep(r state.Instance) {
 		if t.blockedByLeftover(r) || !t.mayRun(r) || !t.due(t.own.Failures[r.Key]) {
 			return
 		}
-		why := "it was called"
+		why := "a client has connected"
 		switch {
 		case r.OnDemand == nil:
-			why = "it does not sleep any more"
+			why = "the service no longer runs on demand"
 		case missed > 0:
-			why = fmt.Sprintf("its run of %s is due, and %d before it did not take place", run.Format(time.DateTime), missed)
+			why = fmt.Sprintf("the run scheduled for %s is due, and %d earlier runs were missed", run.Format(time.DateTime), missed)
 		case !run.IsZero():
-			why = fmt.Sprintf("its run of %s is due", run.Format(time.DateTime))
+			why = fmt.Sprintf("the run scheduled for %s is due", run.Format(time.DateTime))
 		case !called:
 			why = by + " needs it"
 		}
 		t.add(Step{Kind: StepStart, Instance: r.Key, Claim: state.Starting, Generation: t.generation(r), Run: run, Reason: why})
 	case (called || by != "") && state.CanRestore(t.s, r) == "":
 		if !t.blockedByLeftover(r) && t.due(t.failure(r)) {
-			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "it was called, and its state is in the store"})
+			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "the sleeping service is needed, and its data must be restored from a snapshot"})
 		}
 	case !called && state.CanStore(t.s, r) == "" && !othersAlive(t.s, r):
 		t.add(Step{Kind: StepSave, Instance: r.Key, Claim: state.Saving, Generation: t.generation(r), Reason: "it sleeps"})
 	case !called && !p.Armed && !t.own.Armless[r.Key] && armable(t.s, r):
 		t.add(Step{Kind: StepArm, Instance: r.Key, Reason: "it sleeps"})
 	case called != r.Called:
-		t.add(Step{Kind: StepCall, Instance: r.Key, Reason: "its callers wait: " + state.CanStart(t.s, r)})
+		t.add(Step{Kind: StepCall, Instance: r.Key, Reason: "its clients are waiting: " + state.CanStart(t.s, r)})
 	}
 }
 

@@ -71,13 +71,13 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 	if failed := cmp.Or(a.RejectedBy, d.failedOn(cmd.Component)); failed != "" && a.To == "" { // it may only lack a server, an extension or a locale
 		without := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, failed)
 		if cmd.To = d.placeOf(without, cmd.Component); cmd.To != "" {
-			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("%s tries what failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
+			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("node %s tries the take-over that failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
 			return cmd, true
 		}
 	}
 	switch {
 	case a.RejectedBy != "":
-		cmd.Why = fmt.Sprintf("snapshot %d does not load on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
+		cmd.Why = fmt.Sprintf("snapshot %d cannot be loaded on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
 	case d.copyIsGone(cmd.Component, c.Snapshot):
 		cmd.Why = fmt.Sprintf("no node that is up has snapshot %d", a.Snapshot)
 	default:
@@ -88,7 +88,7 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 		return cmd, true
 	}
 	// If no copy loads, the nodes are likely at fault. Once they are mended, the newest copy must be the one that loads.
-	cmd.Snapshot, cmd.Final, cmd.Why = a.First, true, cmd.Why+", and no older copy may be used"
+	cmd.Snapshot, cmd.Final, cmd.Why = a.First, true, cmd.Why+", and no older snapshot may be used"
 	return cmd, a.RejectedBy != "" && a.Snapshot != a.First
 }
 

@@ -70,11 +70,11 @@ func (all Permits) NeedLease(s *state.State, node string) bool {
 func CanLease(s *state.State, node string, epoch uint64) string {
 	switch n, member := s.Nodes.Get(node); {
 	case !member:
-		return "it is no member"
+		return "the node is not a member of the cluster"
 	case n.Down:
-		return "it is marked down"
+		return "the node is marked down"
 	case n.Epoch != epoch:
-		return fmt.Sprintf("it is in epoch %d", n.Epoch)
+		return fmt.Sprintf("the request is out of date, because the node is now in epoch %d", n.Epoch)
 	}
 	return ""
 }

@@ -220,7 +220,7 @@ func (t *turn) inst(r state.Instance) {
 		return
 	}
 	if p := t.own.Processes[r.Key]; r.Rests() && (p.Running || p.Armed) && p.Claim <= t.s.Index {
-		t.add(Step{Kind: StepKill, Instance: r.Key, Reason: "it was stopped by " + r.Halted})
+		t.add(Step{Kind: StepKill, Instance: r.Key, Reason: "the service was stopped by " + r.Halted})
 		return
 	}
 	switch r.Phase {
@@ -245,7 +245,7 @@ func (t *turn) inst(r state.Instance) {
 		}
 	case state.Restoring:
 		if r.Obsolete {
-			t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it is not wanted any more"})
+			t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "the instance is no longer needed"})
 		} else if p := t.own.Processes[r.Key]; !p.Running || p.Claim < r.Claim { // otherwise State is stale: the process is newer
 			t.restore(r)
 		}
@@ -357,7 +357,7 @@ func (t *turn) fetch(r state.Instance, id string) {
 				return
 			}
 		}
-		t.add(Step{Kind: StepFetch, Package: id, Instance: r.Key, Reason: "its package is not here"})
+		t.add(Step{Kind: StepFetch, Package: id, Instance: r.Key, Reason: "the service's package is not on this node yet"})
 	}
 }
 
@@ -411,20 +411,20 @@ func (t *turn) onTrial(r state.Instance) bool {
 	running, f := t.own.Processes[r.Key].Running, t.failure(r)
 	switch well := t.own.Well[r.Key]; {
 	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesServer(r):
-		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "it has done its work"})
+		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "the program has finished successfully"})
 	case !running && f.Attempts > 0:
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not last: " + f.Reason})
 	case !running:
 		return false // its lease ended
 	case t.own.Ill[r.Key] != "":
-		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not stay healthy: " + t.own.Ill[r.Key]})
+		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "the new instance did not stay healthy: " + t.own.Ill[r.Key]})
 	case well.IsZero():
 	case t.now.Before(CallersAfter(r, well)):
 		t.wakeAt(CallersAfter(r, well))
 	case t.now.Before(well.Add(r.Update.Steady)):
 		t.wakeAt(well.Add(r.Update.Steady))
 	default:
-		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: fmt.Sprintf("it has been well for %v", r.Update.Steady)})
+		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: fmt.Sprintf("the new instance has been healthy for %v", r.Update.Steady)})
 	}
 	return true
 }
@@ -437,9 +437,9 @@ func (t *turn) stop(r state.Instance) bool {
 	if next := t.trials[[2]string{r.System, r.Service}]; next != nil && state.AwaitsTrial(t.s, &r, next) || state.CanStop(t.s, r) != "" {
 		return false
 	}
-	why := "nothing needs it any more"
+	why := "the instance is no longer needed"
 	if !r.Obsolete {
-		why = "it was stopped by " + r.Halted
+		why = "the service was stopped by " + r.Halted
 	}
 	t.add(Step{Kind: StepStop, Instance: r.Key, Claim: state.Stopping, Generation: t.generation(r), Reason: why})
 	return true
@@ -474,7 +474,7 @@ func (t *turn) repair(r state.Instance) {
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
 	case StaysDown(r.InstanceSpec, p):
 	case t.due(f):
-		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "its process is gone"})
+		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}
 }
 
@@ -528,7 +528,7 @@ func (t *turn) orphans(inState func(key string) bool) {
 	}
 	slices.Sort(kill)
 	for _, key := range kill {
-		t.add(Step{Kind: StepKill, Instance: key, Reason: "it is no longer deployed on this node"})
+		t.add(Step{Kind: StepKill, Instance: key, Reason: "the service is no longer deployed on this node"})
 	}
 	for key := range t.own.Busy { // a start under way may still leave a process
 		if !inState(key) && !strings.HasPrefix(key, packagePrefix) {

@@ -97,7 +97,7 @@ func (o offline) bringUp(r state.Instance) bool {
 	case p.Running || p.Armed || StaysDown(r.InstanceSpec, p) || !o.mayStart(r) || !o.due(f):
 		return false
 	case !o.awaitsDependency(r):
-		o.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "its process is gone"})
+		o.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}
 	o.coming[r.Key] = f.Attempts == 0 // a dependency that keeps failing must not keep its users down
 	return o.coming[r.Key]

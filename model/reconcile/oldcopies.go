@@ -97,7 +97,7 @@ func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) boo
 	}
 	holderIsSick := held.Node != r.Node && s.Nodes.At(held.Node).Sick != ""
 	if holderIsSick && len(s.ServiceInstances(r.System, r.Service)) == 0 { // no service shows that they can be read
-		return fmt.Sprintf("%s, which has the newest data, has trouble with its disk", s.NodeName(held.Node))
+		return fmt.Sprintf("%s, which has the newest data, has a disk problem", s.NodeName(held.Node))
 	}
 	return ""
 }

@@ -36,7 +36,7 @@ func CanPromise(s *state.State, component, asker string) string {
 	case s.Nodes.At(asker).Down:
 		return fmt.Sprintf("%s is marked down", s.NodeName(asker))
 	case s.Replication.At(component).Deposed:
-		return fmt.Sprintf("the primary on %s is deposed", s.NodeName(asker))
+		return fmt.Sprintf("the primary on %s is being replaced", s.NodeName(asker))
 	}
 	return ""
 }

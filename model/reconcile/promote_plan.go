@@ -93,7 +93,7 @@ func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 		r, err = StateInstance(s, system, server)
 	}
 	if r.Service != "" && !r.Replicates {
-		err = &Refusal{Message: service + " is no server with a primary", Hint: `Only type = "postgresql" and mirror have replicas. For other data, see isonomia restore --take-over.`}
+		err = &Refusal{Message: service + " is not a database server or mirror with a primary", Hint: `Only type = "postgresql" and mirror have replicas. For other data, see isonomia restore --take-over.`}
 	}
 	return r, err
 }
@@ -110,9 +110,9 @@ func PlanPromotion(s *state.State, req PromoteRequest, copies Copies) (p Promote
 	p.RestorePlan = RestorePlan{Method: RestoreByPromotion, Instance: r, Holder: s.Nodes.At(all.Primary)}
 	switch status := "See isonomia status --system " + r.System + "."; {
 	case all.Primary == "":
-		return p, &Refusal{Message: r.Service + " has no primary: it is being made, moved or restored", Hint: status}
+		return p, &Refusal{Message: r.Service + " has no primary at the moment, because it is being created, moved or restored", Hint: status}
 	case r.Halted != "":
-		return p, &Refusal{Message: fmt.Sprintf("%s was stopped by %s", r.Service, r.Halted), Hint: fmt.Sprintf("Start it first: isonomia start %s --system %s.", r.Service, r.System)}
+		return p, &Refusal{Message: fmt.Sprintf("%s was stopped by %s", r.Service, r.Halted), Hint: fmt.Sprintf("Start the service first: isonomia start %s --system %s.", r.Service, r.System)}
 	case req.To == all.Primary && !p.Holder.Down && WaitsForAReplica(all):
 		p.By, p.Heir = PromoteInPlace, state.Replica{Node: all.Primary, Status: state.Async, Unproven: true, Revision: all.Revision}
 		p.Node = all.Primary
@@ -120,7 +120,7 @@ func PlanPromotion(s *state.State, req PromoteRequest, copies Copies) (p Promote
 	case req.To == all.Primary:
 		return p, &Refusal{Message: fmt.Sprintf("the primary of %s is on %s already", r.Service, p.Holder.Name), Hint: status}
 	case req.To != "" && s.Nodes.At(req.To).Down:
-		return p, &Refusal{Message: s.NodeName(req.To) + " is down", Hint: "Start it, or name another node."}
+		return p, &Refusal{Message: s.NodeName(req.To) + " is down", Hint: "Start that node, or choose another node."}
 	case p.Holder.Down:
 		p.By = PromoteByFailover
 	case all.Failure == "" && primary.Node == all.Primary && primary.Phase == state.Active:
@@ -148,10 +148,10 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 	case p.By == PromoteBySwitchover && (to != "" || heir.HasAll()):
 		return state.Replica{Node: heir.Node, Status: state.Sync}, nil // it will be by then
 	case p.By == PromoteBySwitchover:
-		return heir, &Refusal{Message: "no replica of " + r.Service + " is in sync", Hint: "To wait for one on a node of your choice: " + command}
+		return heir, &Refusal{Message: "no replica of " + r.Service + " is in sync", Hint: "To wait until a replica on a node of your choice is in sync, and then promote it: " + command}
 	case to != "" && !slices.Contains(best, to):
-		return heir, &Refusal{Message: fmt.Sprintf("%s has no usable copy of %s: %s", s.NodeName(to), r.Service, cmp.Or(copies[to].Fault, "it does not answer, or has other data")),
-			Hint: "Leave out --to for the best copy."}
+		return heir, &Refusal{Message: fmt.Sprintf("%s has no usable copy of %s: %s", s.NodeName(to), r.Service, cmp.Or(copies[to].Fault, "the node does not answer, or has different data")),
+			Hint: "Leave out --to, and Isonomia chooses the best replica."}
 	case heir.HasAll():
 		return heir, nil
 	case to == "" && (heir.Node == "" || !heir.Unproven && Nominee(s, component, copies) == ""):
@@ -159,7 +159,7 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 	case to == "" && (known.HasAll() || !p.Holder.Down):
 		has := cmp.Or(known.Node, p.Holder.ID)
 		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), plan.WriteNoun(component), s.NodeName(has)),
-			Hint: fmt.Sprintf("Bring %s back if you can. To go on without those %ss: %s", s.NodeName(has), plan.WriteNoun(component), command)}
+			Hint: fmt.Sprintf("Bring %s back online if you can. To continue without those %ss: %s", s.NodeName(has), plan.WriteNoun(component), command)}
 	}
 	heir.Status, heir.Unproven = cmp.Or(heir.Status, state.Async), true
 	return heir, nil
@@ -170,13 +170,13 @@ func (p PromotePlan) noCopy() error {
 	if r.IsMirror() {
 		hint := fmt.Sprintf("See isonomia status --system %s.", r.System)
 		if p.Holder.Down {
-			hint = fmt.Sprintf("Start %s, or go on from snapshots: isonomia restore --take-over --dry-run --system %s", p.Holder.Name, r.System)
+			hint = fmt.Sprintf("Start %s, or continue from snapshots: isonomia restore --take-over --dry-run --system %s", p.Holder.Name, r.System)
 		}
-		return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a whole copy of the mirror", Hint: hint}
+		return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a complete copy of the mirror", Hint: hint}
 	}
-	hint := fmt.Sprintf("Start %s, or go on from the archive: isonomia restore %s --take-over --dry-run --system %s", p.Holder.Name, r.Service, r.System)
+	hint := fmt.Sprintf("Start %s, or continue from the WAL archive: isonomia restore %s --take-over --dry-run --system %s", p.Holder.Name, r.Service, r.System)
 	if !p.Holder.Down {
 		hint = fmt.Sprintf("See isonomia logs %s --system %s.", r.Service, r.System)
 	}
-	return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a copy of " + r.Service + " that is newer than its archive", Hint: hint}
+	return &Refusal{Cause: RefusedNotFound, Message: "no other node that is up has a copy of " + r.Service + " that is newer than its WAL archive", Hint: hint}
 }

@@ -22,7 +22,7 @@ func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
 			continue
 		}
 		_, service, _ := state.SplitCustodyKey(component)
-		why := fmt.Sprintf("no node that is up has the snapshot that %s was to get: see isonomia snapshots %[1]s", service)
+		why := fmt.Sprintf("no node that is up has the snapshot from which %s was to be restored: see isonomia snapshots %[1]s", service)
 		d.rollback(in, state.RolledBack, why, state.Fault{})
 		return true
 	}

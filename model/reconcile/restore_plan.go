@@ -84,10 +84,10 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 	case stranded:
 		return planTakeOver(s, r, holder, req)
 	case req.TakeOver && req.Generation == 0 && s.Replication.At(r.DataKey()).Failure != "":
-		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("the primary of %s fails on a node that is up", r.Service),
-			Hint: fmt.Sprintf("To replace it: isonomia promote %s --system %s.", r.Service, r.System)}
+		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("the primary of %s is failing, but its node is up, so a take-over does not apply", r.Service),
+			Hint: fmt.Sprintf("To replace the primary with a replica: isonomia promote %s --system %s.", r.Service, r.System)}
 	case req.TakeOver && req.Generation == 0: // the leader was first, or the node is back: a snapshot would undo newer writes
-		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("there is nothing to take over: the data of %s are not on a node that is down", r.Service),
+		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("there is nothing to take over: the data of %s is not on a node that is down", r.Service),
 			Hint: "See isonomia status --system " + r.System + "."}
 	}
 	if err := readyForRestore(s, r); err != nil {
@@ -102,11 +102,11 @@ func readyForRestore(s *state.State, r state.Instance) error {
 	switch {
 	case r.Halted != "" && !staysAsleep:
 		return &Refusal{Message: fmt.Sprintf("%s was stopped by %s, and a restore would start it", r.Service, r.Halted),
-			Hint: fmt.Sprintf("Start it first: isonomia start %s --system %s. Or add --node %s, which starts it and its users on the restored data.", r.Service, r.System, s.NodeName(r.Node))}
+			Hint: fmt.Sprintf("Start the service first: isonomia start %s --system %s. Or add --node %s, which starts the service, and the services that use it, with the restored data.", r.Service, r.System, s.NodeName(r.Node))}
 	case r.Phase == state.Failed: // its data may be the cause
 		return nil
 	case r.IsJob() && r.Phase == state.Active:
-		return &Refusal{Message: r.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
+		return &Refusal{Message: r.Service + " is a job that is running now", Hint: "Try again when the job has finished; see isonomia status."}
 	}
 	_, err := Custodian(s, r.System, r.Service)
 	return err

@@ -40,24 +40,24 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		case r.Phase == state.Active || r.Phase == state.Sleeping:
 			return r, nil
 		default:
-			refusal = &Refusal{Cause: RefusedChanging, Message: fmt.Sprintf("%s on %s is %s", service, s.NodeName(r.Node), r.Phase), Hint: "Wait until it is active; see isonomia status."}
+			refusal = &Refusal{Cause: RefusedChanging, Message: fmt.Sprintf("%s on %s is %s", service, s.NodeName(r.Node), r.Phase), Hint: "Wait until the service is active; see isonomia status."}
 		}
 	}
 	return state.Instance{}, refusal
 }
 
 func noManagedState(r state.Instance) error {
-	hint := "Only the data of a service with a state block get snapshots. Add one to its model."
+	hint := "Isonomia takes snapshots only of services that have a state block. Add a state block to this service in the model."
 	if volumes := slices.DeleteFunc(r.Spec.Launch.Writes(), path.IsAbs); len(volumes) > 0 {
 		hint = "Name its volumes: " + strings.Join(volumes, ", ") + "."
 	}
-	return &Refusal{Message: r.Service + " has no managed state", Hint: hint}
+	return &Refusal{Message: r.Service + " has no managed state (data that Isonomia snapshots and moves)", Hint: hint}
 }
 
 // NoSnapshotsOfMirror refuses a request that names a system's mirror for a snapshot.
 func NoSnapshotsOfMirror(s *state.State, system string) error {
-	return &Refusal{Cause: RefusedNotFound, Message: state.MirrorService + " is only a disk, and has no snapshots of its own",
-		Hint: "Name the data on it: " + cmp.Or(mirroredServices(s, system), "see isonomia status") + "."}
+	return &Refusal{Cause: RefusedNotFound, Message: state.MirrorService + " is the mirrored disk itself, and has no snapshots of its own",
+		Hint: "Specify one of the volumes or databases on that disk: " + cmp.Or(mirroredServices(s, system), "see isonomia status") + "."}
 }
 
 func mirroredServices(s *state.State, system string) string {
@@ -87,7 +87,7 @@ func KeptSnapshot(s *state.State, component string, generation uint64) (state.Sn
 		have = append(have, strconv.FormatUint(snap.Generation, 10))
 	}
 	if len(have) == 0 {
-		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + service, Hint: "Take one: isonomia snapshot " + service}
+		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + service, Hint: "To take a snapshot: isonomia snapshot " + service}
 	}
 	return snap, &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("snapshot %d of %s does not exist, or is no longer kept", generation, service),
 		Hint: "Available snapshots: " + strings.Join(have, ", ") + "."}
@@ -105,9 +105,9 @@ func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state
 	if !snap.Bad() {
 		return snap, nil
 	}
-	hint := "No snapshot of it is verified. To try this one all the same: " + restoreCommand(snap)
+	hint := "No snapshot of this service has passed verification. To try this snapshot anyway: " + restoreCommand(snap)
 	if good, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Proven.IsZero() }); ok {
-		hint = fmt.Sprintf("The newest verified one is %d, of %s: %s", good.Generation, takenAt(good), restoreCommand(good))
+		hint = fmt.Sprintf("The newest verified snapshot is %d, taken at %s: %s", good.Generation, takenAt(good), restoreCommand(good))
 	}
 	return snap, &Refusal{Hint: hint,
 		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
@@ -120,8 +120,8 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	}
 	copies := s.Copies(r.CustodyKey())
 	if best, _ := copies.Best(func(x state.Copy) bool { return x.Loads() || x.Unlisted }); best.Unlisted {
-		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest data of %s within reach are in a backup, of %s", r.Service, takenAt(*best.Snapshot)),
-			Hint: fmt.Sprintf("To continue from those: %s --take-over --system %s", FromBackupCommand(r.Service, best), r.System)}
+		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest available data of %s is in a backup, taken at %s", r.Service, takenAt(*best.Snapshot)),
+			Hint: fmt.Sprintf("To continue from that backup: %s --take-over --system %s", FromBackupCommand(r.Service, best), r.System)}
 	} else if best.IsStored() {
 		return *s.InStep(best, s.Custody.At(r.CustodyKey()).Node, state.Copy.Loads).Snapshot, nil
 	}
@@ -130,27 +130,27 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 		return snap, noCopyLeft(r)
 	}
 	if len(s.ComponentSnapshots(r.CustodyKey())) == 0 {
-		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start its node again: only that has the data."}
+		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start the service's node again, because only that node has the data."}
 	}
 	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
 		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
-			Hint: "To continue from that one: " + restoreCommand(snap) + " --take-over"}
+			Hint: "To continue from that snapshot anyway: " + restoreCommand(snap) + " --take-over"}
 	}
 	return snap, err
 }
 
 func noCopyLeft(r state.Instance) error {
-	return &Refusal{Message: fmt.Sprintf("the data of %s were lost with their node", r.Service),
-		Hint: fmt.Sprintf("Restore a stray by its number, or an archive after isonomia snapshots import %s FILE. To begin anew, restore with --empty.", r.Service)}
+	return &Refusal{Message: fmt.Sprintf("the data of %s was lost with its node", r.Service),
+		Hint: fmt.Sprintf("Restore a stray snapshot by its number, or restore an exported archive after isonomia snapshots import %s FILE. To start with no data, restore with --empty.", r.Service)}
 }
 
 // needsTarget refuses to restore a running server to the end of its archive, which has the mistake that is to be undone.
 func needsTarget(s *state.State, r state.Instance) error {
-	hint := fmt.Sprintf("Name a time: isonomia restore %s --at TIME --system %s.", r.Service, r.System)
+	hint := fmt.Sprintf("Specify a point in time: isonomia restore %s --at TIME --system %s.", r.Service, r.System)
 	if asked, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Kind() == state.SnapshotRegular }); ok {
-		hint += fmt.Sprintf(" The last snapshot that was asked for is %s@%d, of %s.", r.Service, asked.Generation, takenAt(asked))
+		hint += fmt.Sprintf(" The last snapshot that was explicitly requested is %s@%d, taken at %s.", r.Service, asked.Generation, takenAt(asked))
 	}
-	return &Refusal{Message: fmt.Sprintf("the newest snapshot of %s is its archive, which follows the present data", r.Service), Hint: hint}
+	return &Refusal{Message: fmt.Sprintf("the newest snapshot of %s is its continuous WAL archive, so restoring it would only reproduce the current data", r.Service), Hint: hint}
 }
 
 func restoreCommand(x state.Snapshot) string {

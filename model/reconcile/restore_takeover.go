@@ -36,8 +36,8 @@ func isUnmountable(s *state.State, r state.Instance) bool {
 func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
 	mirror := state.MirrorKey(r.System)
 	if other := state.UntriedCopy(s, mirror); other != "" && req.Generation == 0 {
-		return p, &Refusal{Message: fmt.Sprintf("the mirror does not mount on %s, but %s has another copy", holder.Name, s.NodeName(other)),
-			Hint: fmt.Sprintf("Try that copy first: isonomia promote %s --to %s --system %s. To go on from snapshots instead, name one for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %[3]s.",
+		return p, &Refusal{Message: fmt.Sprintf("the mirror cannot be mounted on %s, but %s has another copy", holder.Name, s.NodeName(other)),
+			Hint: fmt.Sprintf("Try that copy first: isonomia promote %s --to %s --system %s. To continue from snapshots instead, specify a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %[3]s.",
 				state.MirrorService, s.NodeName(other), r.System, mirroredServices(s, r.System))}
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder}
@@ -47,8 +47,8 @@ func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req 
 	p.Source = s.WithBackup(p.Source)
 	switch {
 	case !req.TakeOver:
-		return p, &Refusal{Message: fmt.Sprintf("the data of %s are on the mirror, which does not mount on %s", req.Service, holder.Name),
-			Hint: fmt.Sprintf("To continue from snapshot %d, taken at %s, without what was written since, add --take-over.", p.Source.Generation, takenAt(p.Source))}
+		return p, &Refusal{Message: fmt.Sprintf("the data of %s is on the mirror, which cannot be mounted on %s", req.Service, holder.Name),
+			Hint: fmt.Sprintf("To continue from snapshot %d, taken at %s, without the data that was written since, add --take-over.", p.Source.Generation, takenAt(p.Source))}
 	case !state.HeldByOther(s, p.Source, ""):
 		return p, p.snapshotOutOfReach()
 	}
@@ -75,7 +75,7 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	}
 	if heir := state.Heir(s, held.Carrier); heir.HasAll() && !s.Nodes.At(heir.Node).Down { // the load would wait for its promotion
 		return p, &Refusal{Message: fmt.Sprintf("%s is down, but the mirror on %s has all writes of %s", holder.Name, s.NodeName(heir.Node), r.Service),
-			Hint: fmt.Sprintf("Go on from that: isonomia restore --take-over --system %s. A snapshot can be restored afterwards.", r.System)}
+			Hint: fmt.Sprintf("To continue from the mirror: isonomia restore --take-over --system %s. You can restore a snapshot afterwards.", r.System)}
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
 	if s.IsLost(r.CustodyKey()) {
@@ -97,8 +97,8 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 func planForCarrier(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
 	_, server, _ := state.SplitCustodyKey(carrier)
 	if req.Generation != 0 || !req.TakeOver && !state.IsMirror(carrier) {
-		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("%s is in %s on %s, which is down", req.Service, server, holder.Name),
-			Hint: fmt.Sprintf("The server must run first. See isonomia restore %s --take-over --dry-run --system %s.", server, req.System)}
+		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("%s is in the database server %s on %s, which is down", req.Service, server, holder.Name),
+			Hint: fmt.Sprintf("The database server must be running first. See isonomia restore %s --take-over --dry-run --system %s.", server, req.System)}
 	}
 	req.Service = server
 	return PlanRestore(s, req)
@@ -107,8 +107,8 @@ func planForCarrier(s *state.State, carrier string, holder state.Node, req Resto
 func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
 	switch snap := p.Source; {
 	case !req.TakeOver:
-		return &Refusal{Message: fmt.Sprintf("the data of %s are on %s, which is down", req.Service, p.Holder.Name),
-			Hint: fmt.Sprintf("To continue on another node from snapshot %d, taken at %s, without what %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
+		return &Refusal{Message: fmt.Sprintf("the data of %s is on %s, which is down", req.Service, p.Holder.Name),
+			Hint: fmt.Sprintf("To continue on another node from snapshot %d, taken at %s, without the data that %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
 	case !p.Holder.Fenced:
 		return p.notFenced()
 	case !state.HeldByOther(s, snap, p.Holder.ID):
@@ -128,18 +128,18 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 	case node.Down && len(BestCopies(s, p.Instance.CustodyKey(), nil)) > 0:
 		other := s.NodeName(BestCopies(s, p.Instance.CustodyKey(), nil)[0])
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
-			Hint: fmt.Sprintf("Start one of them. To go on without the newest %ss: isonomia promote %s --to %s --system %s.", noun, req.Service, other, req.System)}
+			Hint: fmt.Sprintf("Start one of the two nodes. To continue without the newest %ss: isonomia promote %s --to %s --system %s.", noun, req.Service, other, req.System)}
 	case node.Down && p.Instance.IsMirror():
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the other copy of the mirror", p.Holder.Name, node.Name),
-			Hint: fmt.Sprintf("Start one of them. To go on without the newest writes, name a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %s.",
+			Hint: fmt.Sprintf("Start one of the two nodes. To continue without the newest writes, specify a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %s.",
 				mirroredServices(s, req.System), req.System)}
 	case node.Down: // a snapshot would give up commits that two machines may still have
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
-			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits, name a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}
+			Hint: fmt.Sprintf("Start one of the two nodes. To continue without the newest commits, specify a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}
 	case !req.TakeOver:
 		loss := "no acknowledged " + noun + " is lost"
 		if p.Heir.Unproven || p.Heir.Problem == Unconfirmed {
-			loss = "it may lack " + noun + "s"
+			loss = "the replica may lack " + noun + "s"
 		}
 		return &Refusal{Message: fmt.Sprintf("the primary of %s is on %s, which is down", req.Service, p.Holder.Name),
 			Hint: fmt.Sprintf("To promote the replica on %s, add --take-over: %s.", node.Name, loss)}
@@ -150,8 +150,8 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 }
 
 func (p RestorePlan) notFenced() error {
-	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s: that node has only just gone down", p.Instance.Service, p.Holder.Name),
-		Hint: fmt.Sprintf("Try again %v after the node was marked down.", FenceAfter)}
+	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s, because that node has only just gone down", p.Instance.Service, p.Holder.Name),
+		Hint: fmt.Sprintf("Try again when the node has been marked down for %v.", FenceAfter)}
 }
 
 // LeaseWait says what the lease of a fenced node means for a take-over or a promotion.
@@ -167,13 +167,13 @@ func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	case p.Present == LostAlready, !now.Down && isUnmountable(s, r):
 		return LeaseWait{}, nil
 	case !now.Down || now.Epoch != p.Holder.Epoch:
-		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s came back or was removed meanwhile, so nothing was done", p.Holder.Name),
+		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("node %s came back online or was removed in the meantime, so nothing was done", p.Holder.Name),
 			Hint: "See isonomia status --system " + r.System + "."}
 	case term == 0 || term == state.Unlimited || force:
 		return LeaseWait{MayRun: term > 0}, nil
 	case term > longestOutwait:
-		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: its lease lets it run there for %v after the cluster has given that node up", r.Service, p.Holder.Name, term),
-			Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
+		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: the service's lease allows it to keep running for %v after the cluster has declared that node dead", r.Service, p.Holder.Name, term),
+			Hint: "Wait until the lease has expired. Or make sure that the machine is off, and add --force."}
 	default:
 		return LeaseWait{Term: term}, nil
 	}

@@ -88,8 +88,8 @@ func namedCut(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
 	})
 	if !found {
 		return nil, &Refusal{Cause: RefusedNotFound,
-			Message: fmt.Sprintf("snapshot %d of %s has no counterpart of the same moment in each of: %s", named.Generation, named.Service, strings.Join(services[1:], ", ")),
-			Hint:    "Choose another, or restore each service by its own number: see isonomia snapshots."}
+			Message: fmt.Sprintf("snapshot %d of %s has no matching snapshot, taken at the same moment, in each of these: %s", named.Generation, named.Service, strings.Join(services[1:], ", ")),
+			Hint:    "Choose another snapshot, or restore each service by its own snapshot number: see isonomia snapshots."}
 	}
 	return whole, nil
 }
@@ -110,7 +110,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	}
 	restored := strings.Join(state.SortedKeys(ids), ", ")
 	if len(stay) > 0 {
-		return fmt.Sprintf("the data of %s do not go back with those of %s, so rows may name files that are not there", strings.Join(stay, ", "), restored)
+		return fmt.Sprintf("the data of %s is not restored together with the data of %s, so database rows may refer to files that do not exist", strings.Join(stay, ", "), restored)
 	}
 	isFromElsewhere := func(x state.Snapshot) bool { return !x.Kind().ServesTakeOver() } // its moment is not known
 	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedTogether(s, sources) {
@@ -119,7 +119,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	if _, agree := plan.WholeCut(s, components, func(x state.Snapshot) bool { return x.ID == ids[x.Service] }); agree {
 		return ""
 	}
-	return fmt.Sprintf("the snapshots of %s were not taken at one moment, so rows may name files that are not there", restored)
+	return fmt.Sprintf("the snapshots of %s were not taken at the same moment, so database rows may refer to files that do not exist", restored)
 }
 
 // wereReplacedTogether reports whether one restore has replaced the data of all these snapshots. Nothing ran on any by then.

@@ -128,17 +128,17 @@ func (l Allowed) Check() error {
 	}
 	for _, p := range l.Paths {
 		if !path.IsAbs(p) || strings.Contains(p, ",") {
-			return fmt.Errorf("--allow-path: %q must begin with a slash, and have no comma", p)
+			return fmt.Errorf("--allow-path: %q must begin with a slash, and contain no comma", p)
 		}
 	}
 	for _, p := range l.Owners {
 		if !path.IsAbs(p) || strings.Contains(p, ",") {
-			return fmt.Errorf("--allow-owners: %q must begin with a slash, and have no comma", p)
+			return fmt.Errorf("--allow-owners: %q must begin with a slash, and contain no comma", p)
 		}
 	}
 	for _, text := range l.Upstreams {
 		if _, ok := parseUpstreams(text); !ok {
-			return fmt.Errorf("--allow-upstream: %q is no name, address or network; write nas.lan:5001, 192.168.1.7 or 192.168.1.0/24", text)
+			return fmt.Errorf("--allow-upstream: %q is not a host name, address or network; examples are nas.lan:5001, 192.168.1.7 and 192.168.1.0/24", text)
 		}
 	}
 	return nil
@@ -187,19 +187,19 @@ func (l Allowed) Refusal(a Asked) string {
 		return ""
 	}
 	if a.Root {
-		return "lets no service run as root (isonomia agent --allow-root)"
+		return "does not allow services to run as root (isonomia agent --allow-root)"
 	}
 	for _, c := range a.Capabilities {
 		if !slices.ContainsFunc(l.Capabilities, func(written string) bool { name, _ := Capability(written); return name == c }) {
-			return fmt.Sprintf("gives no service the capability %[1]s (isonomia agent --allow-capability %[1]s)", c)
+			return fmt.Sprintf("does not allow services the capability %[1]s (isonomia agent --allow-capability %[1]s)", c)
 		}
 	}
 	for _, dir := range a.Owners {
 		if !below(dir, l.Owners) {
-			return fmt.Sprintf("gives no container the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
+			return fmt.Sprintf("does not allow containers to use the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
 		}
 	}
-	const noPath = "gives no service the path %[1]s (isonomia agent --allow-path %[1]s)"
+	const noPath = "does not allow services to mount the path %[1]s (isonomia agent --allow-path %[1]s)"
 	for _, m := range a.Mounts {
 		if !m.Within(l.Paths...) && !m.Within(l.Owners...) {
 			return fmt.Sprintf(noPath, m.From)

@@ -48,7 +48,7 @@ func Parse(text string) (s Schedule, err error) {
 	}
 	parts := strings.Fields(text)
 	if len(parts) != len(fields) {
-		return s, fmt.Errorf("it has %d fields, not %d", len(parts), len(fields))
+		return s, fmt.Errorf("the schedule has %d fields, not %d", len(parts), len(fields))
 	}
 	for i, set := range []*uint64{&s.minute, &s.hour, &s.day, &s.month, &s.weekday} {
 		if *set, err = fields[i].parse(parts[i]); err != nil {
@@ -58,7 +58,7 @@ func Parse(text string) (s Schedule, err error) {
 	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday, too
 	s.anyMinute, s.anyDay, s.anyWeekday = parts[0][0] == '*', parts[2][0] == '*', parts[4][0] == '*'
 	if s.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return s, errors.New("there is no such day")
+		return s, errors.New("the schedule specifies a day that does not exist")
 	}
 	return s, nil
 }
@@ -88,7 +88,7 @@ func (f field) parse(text string) (set uint64, err error) {
 			}
 		}
 		if from > to {
-			return 0, fmt.Errorf("%q ends before it begins", part)
+			return 0, fmt.Errorf("the range %q ends before it begins", part)
 		}
 		for n := from; n <= to; n += min(by, f.above) {
 			set |= 1 << n

@@ -53,7 +53,7 @@ func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
 func WhyStay(s *state.State, node string) string {
 	for ip, a := range s.Addresses.Refs("") {
 		if next := Holder(s, *a); a.Floating != nil && a.LeadsTo() == node && next != node && next != "" {
-			return withFault("the floating address "+ip+" still leads there", a.Fault)
+			return withFault("the floating address "+ip+" still points to the node", a.Fault)
 		}
 	}
 	for _, k := range KeptHosts(s) {

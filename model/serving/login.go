@@ -84,9 +84,9 @@ func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress)
 		}
 		switch _, address := Outward(s, n, NetworksOf(s, system), p); {
 		case MayNameLogin(p, address):
-			return "the system's networks have no single login service " + address + "; for another server its agent needs --allow-upstream " + address
+			return "the system's networks have either no login service or several with the name " + address + "; for a server outside the cluster, the node's agent needs --allow-upstream " + address
 		case address != "":
-			return "its agent needs --allow-upstream " + address
+			return "the node's agent needs --allow-upstream " + address
 		}
 	}
 	return ""

@@ -171,9 +171,9 @@ func (k Kept) whyStay(s *state.State, node string) string {
 	why := ""
 	for value, owner := range records.Own {
 		if owner == node && slices.Contains(records.Live, value) {
-			return withFault("the DNS records of "+k.Host+" still lead there", records.Fault)
+			return withFault("the DNS records of "+k.Host+" still point to the node", records.Fault)
 		} else if owner == node {
-			why = fmt.Sprintf("resolvers may remember its DNS record for %s, for up to %s", k.Host, quantity.Duration(k.Ingress.DNS.TTL))
+			why = fmt.Sprintf("DNS resolvers may still cache the node's address for %s, for up to %s", k.Host, quantity.Duration(k.Ingress.DNS.TTL))
 		}
 	}
 	return why

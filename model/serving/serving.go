@@ -70,7 +70,7 @@ func (v Verdict) Fails() bool { return v.Kind != "" && v.Kind != Drained && v.Ki
 func (v Verdict) Why(s *state.State) string {
 	name := s.NodeName(v.Node)
 	if n, member := s.Nodes.Get(v.Node); v.Kind == Gone && (!member || n.Removed || n.Left) {
-		return name + " is no member any more"
+		return name + " is no longer a member of the cluster"
 	}
 	return name + " " + Describe(v.Obstacle)
 }
@@ -87,7 +87,7 @@ func Describe(o state.Obstacle) string {
 	case state.ObstacleHTTPPort, state.ObstacleHTTPSPort:
 		return "cannot listen on port " + o.Detail
 	case state.ObstacleCutOff:
-		return "does not reach the instances"
+		return "cannot reach the service's instances"
 	}
 	return "has no working proxy: " + o.Detail
 }

@@ -11,13 +11,13 @@ var parameterName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}(\.[a-z_][a-z0-9_]
 // ownedParameters are those that the module writes, with what a model says in their place. A final * matches any rest.
 var ownedParameters = []struct{ names, hint string }{
 	{"port listen_addresses", `Use a port block: port "main" { assign = 5432 }.`},
-	{"postgresqlversion", "Write version = 17, or the like, beside the type."},
+	{"postgresqlversion", "Set the version next to the service's type, for example version = 17."},
 	{"data_directory config_file hba_file ident_file external_pid_file unix_socket_* include include_dir include_if_exists",
-		"Remove it: the server's files are in its state directory."},
+		"Remove the setting, because Isonomia keeps the server's files in the service's state directory."},
 	{"synchronous_standby_names primary_conninfo primary_slot_name promote_trigger_file hot_standby wal_log_hints cluster_name recovery_min_apply_delay",
-		"Remove it: replicas and strict set up replication."},
+		"Remove the setting, and configure replication with replicas and strict."},
 	{"archive_mode archive_command archive_library archive_cleanup_command restore_command recovery_end_command recovery_target*",
-		"Remove it: snapshots have the WAL, and isonomia restore --at goes back to a time."},
+		"Remove the setting. Isonomia archives the WAL in snapshots, and isonomia restore --at restores to a point in time."},
 }
 
 // safeValues has the only values of some parameters with which an acknowledged commit survives. The first is the default.
@@ -44,7 +44,7 @@ func PostgreSQLParameter(name string) string {
 // RefusedParameter returns why a model cannot give a PostgreSQLServer the setting; "" if it can.
 func RefusedParameter(name string) (why, hint string) {
 	if name = strings.ToLower(name); !parameterName.MatchString(name) {
-		return "no parameter of PostgreSQL has such a name", "Write it as in postgresql.conf: max_connections, auto_explain.log_analyze."
+		return "this is not a valid name for a PostgreSQL parameter", "Write the name as in postgresql.conf, for example max_connections or auto_explain.log_analyze."
 	}
 	for _, owned := range ownedParameters {
 		for pattern := range strings.FieldsSeq(owned.names) {
@@ -59,13 +59,13 @@ func RefusedParameter(name string) (why, hint string) {
 // RefusedValue is RefusedParameter for a setting with its value.
 func RefusedValue(name, value string) (why, hint string) {
 	if safe := safeValues[strings.ToLower(name)]; safe != nil && !slices.Contains(safe, strings.ToLower(value)) {
-		return "with this value a failure could lose acknowledged commits", `Remove it, or write "` + safe[0] + `".`
+		return "with this value a failure could lose acknowledged commits", `Remove the setting, or write "` + safe[0] + `".`
 	}
 	if only, is := switches[PostgreSQLParameter(name)]; is && value != only {
-		return "it has no such value", `Remove it, or write "` + only + `".`
+		return "the setting does not accept this value", `Remove the setting, or write "` + only + `".`
 	}
 	if strings.ContainsAny(value, "\x00\r\n") {
-		return "its value is not one line of text", "Write it on one line."
+		return "the value is not a single line of text", "Write the value on one line."
 	}
 	return RefusedParameter(name)
 }

@@ -20,7 +20,7 @@ var versionOperators = []string{"=", "<", "<=", ">", ">="}
 func ParseRequirement(text string) (Requirement, error) {
 	f := strings.Fields(text)
 	if len(f) != 1 && len(f) != 3 {
-		return Requirement{}, fmt.Errorf("%q is not the name of a program, and maybe a version", text)
+		return Requirement{}, fmt.Errorf("%q is not the name of a program, optionally followed by an operator and a version", text)
 	}
 	r := Requirement{Program: f[0]}
 	if strings.ContainsAny(r.Program, "/,;=<>$'\"\\`|&") || strings.HasPrefix(r.Program, "-") || len(r.Program) > 64 {
@@ -34,7 +34,7 @@ func ParseRequirement(text string) (Requirement, error) {
 		return Requirement{}, fmt.Errorf("%q is none of %s", r.Operator, strings.Join(versionOperators, " "))
 	}
 	if FindVersion(r.Version) != r.Version {
-		return Requirement{}, fmt.Errorf("%q is not a version: numbers with dots between them", r.Version)
+		return Requirement{}, fmt.Errorf("%q is not a version: write numbers separated by dots", r.Version)
 	}
 	return r, nil
 }

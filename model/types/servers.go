@@ -24,7 +24,7 @@ func CheckLoad(from, to string) error {
 	if !writerKnown || !readerKnown || reader.reads(writer) {
 		return nil
 	}
-	return fmt.Errorf("data of %s do not load on %s", from, to)
+	return fmt.Errorf("data written by %s cannot be loaded on %s", from, to)
 }
 
 // release is a server's product with the first two numbers of its version.

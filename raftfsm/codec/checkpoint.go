@@ -106,7 +106,7 @@ func (w *recordWriter) record(v any) {
 		return
 	}
 	if w.buf.Len() > maxRecordBytes {
-		w.err = fmt.Errorf("record of %d bytes: the most is %d", w.buf.Len(), maxRecordBytes)
+		w.err = fmt.Errorf("a checkpoint record has %d bytes: the limit is %d", w.buf.Len(), maxRecordBytes)
 		return
 	}
 	w.raw(binary.AppendUvarint(nil, uint64(w.buf.Len())))
@@ -201,7 +201,7 @@ func (r *recordReader) magic() error {
 	}
 	r.h.Write(head)
 	if string(head[:len(CheckpointMagic)]) != CheckpointMagic {
-		return errors.New("it is not a checkpoint")
+		return errors.New("the data is not a checkpoint of the cluster state")
 	}
 	if v := head[len(CheckpointMagic)]; v > CheckpointVersion {
 		return &MustUpgradeError{What: fmt.Sprintf("checkpoints of version %d", v)}
@@ -229,12 +229,12 @@ func (r *recordReader) record(v any) (bool, error) {
 	case n == 0:
 		return false, nil
 	case n > maxRecordBytes:
-		return false, fmt.Errorf("record of %d bytes: the most is %d", n, maxRecordBytes)
+		return false, fmt.Errorf("a checkpoint record has %d bytes: the limit is %d", n, maxRecordBytes)
 	}
 	r.buf.Reset()
 	// CopyN instead of make([]byte, n), so that a corrupt length cannot allocate more than the input holds.
 	if _, err := io.CopyN(&r.buf, r.r, int64(n)); err != nil {
-		return false, fmt.Errorf("a record of %d bytes: %w", n, NoEOF(err))
+		return false, fmt.Errorf("read a checkpoint record of %d bytes: %w", n, NoEOF(err))
 	}
 	r.h.Write(r.buf.Bytes())
 	if err := tableModes.dec.Unmarshal(r.buf.Bytes(), v); err != nil {
@@ -274,10 +274,10 @@ func (r *recordReader) end() error {
 		return fmt.Errorf("its checksum: %w", NoEOF(err))
 	}
 	if got != want {
-		return errors.New("its checksum does not match")
+		return errors.New("the checkpoint's checksum does not match")
 	}
 	if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return errors.New("something follows its checksum")
+		return errors.New("the checkpoint has unexpected data after its checksum")
 	}
 	return nil
 }

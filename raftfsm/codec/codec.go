@@ -22,7 +22,7 @@ const (
 )
 
 // ErrTooLarge means that the commands do not fit in one entry.
-var ErrTooLarge = errors.New("too large for a log entry")
+var ErrTooLarge = errors.New("too large for a raft log entry")
 
 // MustUpgradeError means that this binary does not understand something in the log or in a checkpoint. The node keeps
 // its last State, keeps its services running, and does not lead.
@@ -106,7 +106,7 @@ func EncodeCommands(cmds []state.Command) ([]byte, error) {
 	for i, c := range cmds {
 		k, ok := kindOfCommand(c)
 		if !ok {
-			return nil, fmt.Errorf("encode command %T: it has no number", c)
+			return nil, fmt.Errorf("encode command %T: no command number is registered for this type", c)
 		}
 		body, err := entryModes.enc.Marshal(c)
 		if err != nil {
@@ -154,7 +154,7 @@ func Group(cmds []state.Command) ([][]state.Command, error) {
 func DecodeCommands(entry []byte) ([]state.Command, error) {
 	switch {
 	case len(entry) == 0:
-		return nil, errors.New("decode entry: it is empty")
+		return nil, errors.New("decode raft log entry: the entry is empty")
 	case len(entry) > MaxEntryBytes:
 		return nil, fmt.Errorf("decode entry of %d bytes: %w", len(entry), ErrTooLarge)
 	case entry[0] > EntryVersion:

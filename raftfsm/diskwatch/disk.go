@@ -66,7 +66,7 @@ func (d *Disk) Do(write func() error) error {
 	}
 	if d.told {
 		d.told = false
-		d.log.Warn("the stalled write to disk ended", "took", d.last, "error", err)
+		d.log.Warn("the stalled write to disk has finished", "took", d.last, "error", err)
 	}
 	return err
 }
@@ -135,7 +135,7 @@ func (d *Disk) Stalled() bool {
 	defer d.mu.Unlock()
 	if !d.told && len(d.began) > 0 {
 		d.told = true
-		d.log.Warn("a write to disk is stalled: if this server leads, it falls silent, and another one takes over", "for", took)
+		d.log.Warn("a write to disk is stalled: if this server is the raft leader, it stops responding so that another server takes over", "for", took)
 	}
 	return true
 }
@@ -206,7 +206,7 @@ func (t *Stable) persist(write func() error) error {
 		if err == nil || !t.On.Load() {
 			return err
 		}
-		t.Log.Warn("raft's term or vote cannot be stored: waiting for the disk", "error", err)
+		t.Log.Warn("raft's term or vote cannot be stored: waiting until the disk accepts writes again", "error", err)
 		select {
 		case <-time.After(pause):
 		case <-t.Stop:

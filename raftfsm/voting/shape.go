@@ -183,12 +183,12 @@ func (s *shape) addWanted() {
 		case free > 0:
 			free--
 		case len(dead) > 0:
-			s.do(ActRemove, dead[0], "another member takes its place")
+			s.do(ActRemove, dead[0], "another node replaces this unreachable raft server")
 			dead = dead[1:]
 		default:
 			return
 		}
-		s.do(ActAdd, id, "raft servers are missing")
+		s.do(ActAdd, id, "the cluster has too few raft servers")
 	}
 }
 
@@ -200,13 +200,13 @@ func (s *shape) dropSurplus() {
 	alive := s.pick(func(v ServerInfo) bool { return nonvoter(v) && v.Healthy })
 	order := append(dead, backwards(alive)...)
 	for _, id := range order[:min(len(order), max(0, s.present()-s.want-Standbys))] {
-		s.do(ActRemove, id, "there are more standbys than needed")
+		s.do(ActRemove, id, "there are more standby raft servers than needed")
 	}
 }
 
 func (s *shape) dropNonvoters() {
 	for _, id := range s.pick(func(v ServerInfo) bool { return !v.Wanted && v.Present && !v.Voter && v.ID != s.self }) {
-		s.do(ActRemove, id, "it left or was removed")
+		s.do(ActRemove, id, "the node left the cluster or was removed")
 	}
 }
 
@@ -255,7 +255,7 @@ func (s *shape) replace() {
 }
 
 func (s *shape) swap(standby, voter, why string) {
-	if s.do(ActPromote, standby, "it replaces a voter that "+why) {
+	if s.do(ActPromote, standby, "the node replaces a voter that "+why) {
 		s.do(ActDemote, voter, "it "+why+" and was replaced")
 	}
 }
@@ -265,7 +265,7 @@ func (s *shape) removeUnwanted() {
 	for _, healthy := range []bool{false, true} {
 		unwanted := s.pick(func(v ServerInfo) bool { return v.Voter && !v.Wanted && v.Healthy == healthy && v.ID != s.self })
 		for _, id := range unwanted {
-			s.do(ActRemove, id, "it left or was removed")
+			s.do(ActRemove, id, "the node left the cluster or was removed")
 		}
 	}
 }

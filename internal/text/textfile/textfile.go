@@ -67,7 +67,7 @@ func (w wide) decode(raw []byte) ([]byte, error) {
 			return text, nil
 		}
 	}
-	return nil, fmt.Errorf("it begins as %s, but is damaged or goes on in another encoding: save it as UTF-8", w.name)
+	return nil, fmt.Errorf("the file begins as %s, but is damaged or continues in another encoding: save it as UTF-8", w.name)
 }
 
 // Decode returns raw as UTF-8 without a byte order mark, and with LF as line end. It does not guess at 8-bit encodings:

@@ -18,7 +18,7 @@ func (s *Solver) Reason(i, n int) string {
 	if why := s.reasons[i][n]; why != "" {
 		return why
 	}
-	return "it has as many instances as it is to have"
+	return "the service already has the requested number of instances"
 }
 
 // Obstacle returns why an allowed node cannot take one more copy of an item now; "" if it can, or has one.
@@ -29,7 +29,7 @@ func (s *Solver) Obstacle(i, n int) string {
 	it := s.p.Items[i]
 	for d, want := range it.demand(n) {
 		if want > 0 && s.free[n][d] < want {
-			return fmt.Sprintf("no room: it needs %s, and %s of %s is free", s.amount(d, want), s.bare(d, max(s.free[n][d], 0)), s.bare(d, at(s.p.Nodes[n].Capacity, d)))
+			return fmt.Sprintf("not enough capacity: the service needs %s, but only %s of %s is free", s.amount(d, want), s.bare(d, max(s.free[n][d], 0)), s.bare(d, at(s.p.Nodes[n].Capacity, d)))
 		}
 	}
 	for _, r := range s.rules[i] {
@@ -43,13 +43,13 @@ func (s *Solver) Obstacle(i, n int) string {
 func (s *Solver) tooNear(i, n int, r rule, m int) string {
 	what := s.p.Items[r.other].Name + " is"
 	if r.other == i {
-		what = "another instance of it is"
+		what = "another instance of the service is"
 	}
 	where := "there"
 	if m != n {
 		where = fmt.Sprintf("on %s, with the same %s", s.name(m), s.p.Domains[r.domain-1].Name)
 	}
-	return fmt.Sprintf("%s %s, and they are to be apart", what, where)
+	return fmt.Sprintf("%s %s, and the two must run apart", what, where)
 }
 
 // explain remembers why an item goes to a node, and why not to others. It is called before the node is taken.

@@ -47,7 +47,7 @@ func (s *Solver) gatherOnce(set, open []int) bool {
 	}
 	n, _, _ := s.spread(open[0], s.roomiest(best, open...))
 	for _, i := range s.putFitting(open, n) {
-		s.explain(i, n, "its application stays together, because its data cannot fail over", func(int) string { return "its application is on " + s.name(n) })
+		s.explain(i, n, "the services of the application stay on one node, because their data cannot fail over", func(int) string { return "the rest of the application is on " + s.name(n) })
 	}
 	return true
 }

@@ -14,7 +14,7 @@ func (s *Solver) cut(items []int) {
 	for _, i := range items { // an item with only one possible node is there; it pulls the others
 		if len(s.p.Items[i].Allowed) == 1 && s.fits(i, s.p.Items[i].Allowed[0]) {
 			n := s.p.Items[i].Allowed[0]
-			s.explain(i, n, "it is the only one that may", nil)
+			s.explain(i, n, "this is the only node that may run the service", nil)
 			s.put(i, n)
 		}
 	}
@@ -87,7 +87,7 @@ func (s *Solver) isolate(part []int) {
 	for k, t := range terminals {
 		for _, i := range sides[k] {
 			if k != heaviest && s.missing(i) > 0 && s.allowed(i, t) && s.fits(i, t) {
-				s.explain(i, t, "it is on the side of "+s.name(t)+" of the smallest cut between nodes", func(int) string { return "links from it would be cut" })
+				s.explain(i, t, "placing the service on "+s.name(t)+" gives the fewest links between nodes (minimum cut)", func(int) string { return "links from the service would cross between nodes" })
 				s.put(i, t)
 			}
 		}
@@ -224,7 +224,7 @@ func (s *Solver) fillOne(items []int) {
 	}
 	for _, i := range items {
 		if s.missing(i) > 0 && s.allowed(i, best) && s.fits(i, best) {
-			s.explain(i, best, fmt.Sprintf("it can take the most of the linked services, %d instances", most), func(int) string { return s.name(best) + " can take more, or comes first" })
+			s.explain(i, best, fmt.Sprintf("this node can run the most of the linked services (%d instances)", most), func(int) string { return s.name(best) + " can run more of the linked services, or comes first in the list of nodes" })
 			s.put(i, best)
 		}
 	}
@@ -238,8 +238,8 @@ func (s *Solver) mostLinks(i int, options []int) (int, string, func(int) string)
 			best, most = n, l
 		}
 	}
-	return best, fmt.Sprintf("%d of its linked services are there", most), func(m int) string {
-		return fmt.Sprintf("%d of its linked services are there, and %d on %s", s.linksTo(i, m), most, s.name(best))
+	return best, fmt.Sprintf("%d of the linked services are on this node", most), func(m int) string {
+		return fmt.Sprintf("%d of the linked services are on this node, and %d on %s", s.linksTo(i, m), most, s.name(best))
 	}
 }
 
@@ -275,7 +275,7 @@ func (s *Solver) improve(items []int, stay [][]int) {
 				}
 				if to != n {
 					better = true
-					s.explain(i, to, fmt.Sprintf("%d of its linked services are there", had), func(int) string { return "fewer of its linked services are there" })
+					s.explain(i, to, fmt.Sprintf("%d of the linked services are on this node", had), func(int) string { return "fewer of the linked services are on this node" })
 				}
 				s.put(i, to)
 			}

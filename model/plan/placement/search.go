@@ -12,7 +12,7 @@ func (s *Solver) makeRoom(items []int) {
 	x := newSearch(s, items)
 	x.run()
 	if x.cutOff && (x.best.unplaced > 0 || x.best.moves > 0) {
-		s.notes = append(s.notes, fmt.Sprintf("not all ways of making room were tried (%d were): less might have to move, or more might fit", min(x.tries, x.limit)))
+		s.notes = append(s.notes, fmt.Sprintf("the search for a placement stopped after %d tries: another placement might move fewer instances, or fit more", min(x.tries, x.limit)))
 	}
 }
 
@@ -29,7 +29,7 @@ func (s *Solver) optimize(items []int) {
 	case x.best.unplaced == 0 && x.best.value <= x.bound:
 		s.notes = append(s.notes, fmt.Sprintf("%s is optimal: %s, which is the lower bound", what, value))
 	default:
-		s.notes = append(s.notes, fmt.Sprintf("%s is %s, at least %s is needed: the search was cut off after %d tries", what, value, s.optimum(x.objective, x.bound), x.limit))
+		s.notes = append(s.notes, fmt.Sprintf("%s is %s, and the lower bound is %s: the search for a better placement stopped after %d tries", what, value, s.optimum(x.objective, x.bound), x.limit))
 	}
 }
 
@@ -660,12 +660,12 @@ func (x *search) install(before [][]int) {
 	for k, i := range x.items {
 		for _, n := range x.found[k] {
 			if !slices.Contains(before[k], n) || s.reasons[i][n] == "" {
-				s.explain(i, n, x.why(), func(int) string { return "that placement has it on " + s.name(n) })
+				s.explain(i, n, x.why(), func(int) string { return "the chosen placement puts the service on " + s.name(n) })
 			}
 		}
 		for _, n := range x.stays[i] {
 			if !slices.Contains(x.found[k], n) {
-				s.moved[i] = cmp.Or(s.Obstacle(i, n), "another placement is better as a whole")
+				s.moved[i] = cmp.Or(s.Obstacle(i, n), "another placement is better for the system as a whole")
 			}
 		}
 	}
@@ -675,9 +675,9 @@ func (x *search) install(before [][]int) {
 func (x *search) why() string {
 	switch {
 	case x.objective != "":
-		return "it is part of the best placement that was found for all services"
+		return "this node is part of the best placement that was found for all services"
 	case len(x.lacked) > 0:
-		return "the strategy alone found no place for " + strings.Join(x.lacked, ", ") + "; this is the first placement found with the fewest moves"
+		return "the placement strategy alone found no node for " + strings.Join(x.lacked, ", ") + "; this is the first placement found with the fewest moves"
 	}
 	return "this is the first placement found with the fewest moves"
 }

@@ -138,7 +138,7 @@ func (s *Solver) keep(items []int) (evicted bool) {
 		for _, n := range s.p.Items[i].Fixed {
 			if len(s.where[i]) < s.most(i) && !slices.Contains(s.where[i], n) {
 				s.put(i, n)
-				s.explain(i, n, "it stays there", nil)
+				s.explain(i, n, "the service stays on this node", nil)
 			}
 		}
 	}
@@ -155,7 +155,7 @@ func (s *Solver) keep(items []int) (evicted bool) {
 			}
 			s.put(i, n)
 			s.last = n
-			s.explain(i, n, "it is there already", func(m int) string { return "it stays on " + s.name(n) })
+			s.explain(i, n, "the service already runs on this node", func(m int) string { return "the service stays on " + s.name(n) })
 		}
 	}
 	return evicted
@@ -177,7 +177,7 @@ func (s *Solver) everywhere(items []int) {
 		for _, n := range s.p.Items[i].Allowed {
 			if s.fits(i, n) {
 				s.put(i, n)
-				s.explain(i, n, "it is to be on every node", nil)
+				s.explain(i, n, "the service runs on every node", nil)
 			}
 		}
 	}

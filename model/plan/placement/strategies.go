@@ -32,14 +32,14 @@ func (s *Solver) spread(i int, options []int) (int, string, func(int) string) {
 			best, inZone = n, z
 		}
 	}
-	return best, fmt.Sprintf("it has the fewest instances, %d", s.load[best]), func(m int) string {
+	return best, fmt.Sprintf("this node has the fewest instances (%d)", s.load[best]), func(m int) string {
 		switch {
 		case s.inZone(i, m) > inZone:
-			return "its zone has an instance of it already"
+			return "the node's zone already has an instance of the service"
 		case s.load[m] > s.load[best]:
-			return fmt.Sprintf("it has %d instances, %s had %d", s.load[m], s.name(best), s.load[best])
+			return fmt.Sprintf("this node has %d instances, and %s had only %d", s.load[m], s.name(best), s.load[best])
 		}
-		return "it has as few instances as " + s.name(best) + ", and a lower rank for this service"
+		return "this node has as few instances as " + s.name(best) + ", but lost the tie-break for this service"
 	}
 }
 
@@ -80,23 +80,23 @@ func (s *Solver) outranks(i, a, b int) bool {
 // roundRobin takes the next node of the item's own list, after the node that was chosen last for any item. If that is
 // not in the list, it takes the first one.
 func (s *Solver) roundRobin(i int, options []int) (int, string, func(int) string) {
-	n, why := options[0], "it is the first that may"
+	n, why := options[0], "this is the first node that may run the service"
 	list := s.p.Items[i].Allowed
 	if at, in := slices.BinarySearch(list, s.last); in && s.last >= 0 {
 		for k := range list {
 			if next := list[(at+1+k)%len(list)]; slices.Contains(options, next) {
-				n, why = next, "its turn comes after that of "+s.name(s.last)
+				n, why = next, "in round-robin order, this node comes after "+s.name(s.last)
 				break
 			}
 		}
 	}
-	return n, why, func(int) string { return "it was the turn of " + s.name(n) }
+	return n, why, func(int) string { return "the next node in round-robin order was " + s.name(n) }
 }
 
 // greedy takes the first node with room.
 func (s *Solver) greedy(_ int, options []int) (int, string, func(int) string) {
 	n := options[0]
-	return n, "it is the first with room", func(int) string { return s.name(n) + " comes first and has room" }
+	return n, "this is the first node with enough free capacity", func(int) string { return s.name(n) + " comes first in the list of nodes and has enough free capacity" }
 }
 
 func (s *Solver) highestBidder(_ int, options []int) (int, string, func(int) string) {
@@ -106,7 +106,7 @@ func (s *Solver) highestBidder(_ int, options []int) (int, string, func(int) str
 			n = m
 		}
 	}
-	return n, "it has the most left, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "less")
+	return n, "this node has the most free capacity, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "less")
 }
 
 func (s *Solver) lowestBidder(_ int, options []int) (int, string, func(int) string) {
@@ -116,7 +116,7 @@ func (s *Solver) lowestBidder(_ int, options []int) (int, string, func(int) stri
 			n = m
 		}
 	}
-	return n, "it has the least left that is enough, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "more")
+	return n, "this node has the least free capacity that is still enough, " + s.amount(s.p.Dimension, s.bid(n)), s.whyOutbid(n, s.bid(n), "more")
 }
 
 // bid returns how much a node has left of the resource with which it bids.
@@ -125,9 +125,9 @@ func (s *Solver) bid(n int) int64 { return at(s.free[n], s.p.Dimension) }
 func (s *Solver) whyOutbid(n int, won int64, how string) func(int) string {
 	return func(m int) string {
 		if s.bid(m) == won {
-			return "it has as much left as " + s.name(n) + ", which comes first"
+			return "this node has as much free capacity as " + s.name(n) + ", which comes first in the list of nodes"
 		}
-		return fmt.Sprintf("it has %s left, %s than %s with %s", s.amount(s.p.Dimension, s.bid(m)), how, s.name(n), s.amount(s.p.Dimension, won))
+		return fmt.Sprintf("this node has %s free, %s than %s with %s", s.amount(s.p.Dimension, s.bid(m)), how, s.name(n), s.amount(s.p.Dimension, won))
 	}
 }
 
@@ -161,8 +161,8 @@ func (s *Solver) cover(items []int) {
 			if s.missing(i) == 0 || !s.allowed(i, best) || !s.fits(i, best) {
 				continue
 			}
-			s.explain(i, best, fmt.Sprintf("it costs %s and could take %d of the instances that had no place", s.cost(price), could), func(int) string {
-				return s.name(best) + " costs less for each instance that it can take, or comes first"
+			s.explain(i, best, fmt.Sprintf("this node costs %s and could run %d of the instances that had no node yet", s.cost(price), could), func(int) string {
+				return s.name(best) + " costs less for each instance that it can run, or comes first in the list of nodes"
 			})
 			s.put(i, best)
 			if s.missing(i) == 0 {
@@ -223,7 +223,7 @@ func (s *Solver) colour(items []int) {
 		todo = slices.Delete(todo, best, best+1)
 		for s.missing(i) > 0 && s.choose(i, func(_ int, options []int) (int, string, func(int) string) {
 			n := options[0]
-			return n, "it is the first that has no linked service", func(int) string { return s.name(n) + " comes first" }
+			return n, "this is the first node that runs no linked service", func(int) string { return s.name(n) + " comes first in the list of nodes" }
 		}) {
 		}
 		for _, j := range s.links[i] {
