@@ -34,7 +34,7 @@ func TestRead(t *testing.T) {
 	if got := *read(portsFile)["ports"]; !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v", got)
 	}
-	for text, said := range map[string]string{"{\n ids = import ./x.nix;\n}": "line 2", "": "line 1", "[1]": "not a file with ids", "{ ports = { min = 9; max = 1; }; }": "min and max",
+	for text, said := range map[string]string{"{\n ids = import ./x.nix;\n}": "line 2", "": "line 1", "[1]": "not a Disnix file of ids", "{ ports = { min = 9; max = 1; }; }": "needs a min of at least 1",
 		strings.Repeat("{ a = ", 100_000): "line 1"} {
 		if err := (Resources{}).Read([]byte(text)); err == nil || !strings.Contains(err.Error(), said) {
 			t.Errorf("%.40q: %v", text, err)

@@ -265,10 +265,10 @@ func TestBadFiles(t *testing.T) {
 		t.Error("a schema skips any number of files")
 	}
 	for want, p := range map[string]Package{
-		"a.sql.gz: unpack: more than 64 MiB": packed(bytes.Repeat(zipped(strings.Repeat(" ", 1<<20)), 65)),
-		"a.sql.gz: unpack: unexpected EOF":   packed(zipped("SELECT 1;")[:20]),
-		"1.sql: line 2 has a zero byte":      packageOf("1.sql=a;\n\x00b;"),
-		"has the same version":               packageOf("mysql/V1__a.sql", "sqlite/V1__a.sql"),
+		"a.sql.gz: unpack: the package contains more than 64 MiB": packed(bytes.Repeat(zipped(strings.Repeat(" ", 1<<20)), 65)),
+		"a.sql.gz: unpack: unexpected EOF":                        packed(zipped("SELECT 1;")[:20]),
+		"1.sql: line 2 has a zero byte":                           packageOf("1.sql=a;\n\x00b;"),
+		"has the same migration version":                          packageOf("mysql/V1__a.sql", "sqlite/V1__a.sql"),
 	} {
 		if _, err := p.Forecast(nil, tools); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, not %q", err, want)

@@ -75,10 +75,10 @@ func TestPending(t *testing.T) {
 	changed, interrupted := done(all[0]), done(all[1])
 	changed.Digest, interrupted.Finished = "another", false
 	for want, d := range map[string]Done{
-		"changed since": changed,
-		"interrupted":   interrupted,
-		"does not know": {"0009.sql", "x", false, true, ""},
-		"":              {"0009.sql", "x", true, true, ""},
+		"changed since":       changed,
+		"interrupted":         interrupted,
+		"does not contain it": {"0009.sql", "x", false, true, ""},
+		"":                    {"0009.sql", "x", true, true, ""},
 	} {
 		if _, err := Pending([]Done{d}, all); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, not %q", d, err, want)

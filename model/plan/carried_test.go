@@ -27,7 +27,7 @@ func TestDefaultVersionNeverChanges(t *testing.T) {
 	c.runsVersion("15")
 	c.Announce(types.AttrPostgreSQL, "17:glibc 2.36:", "n2", "n3")
 	c.Unchanged(pgOn("n1", "replicas = 1"))
-	c.refuses(pgOn("n3", "replicas = 1"), "n3: pg: it has PostgreSQL 17, and the data are of 15")
+	c.refuses(pgOn("n3", "replicas = 1"), "n3: pg: the node has PostgreSQL 17, but the data needs version 15")
 	c.says(plan.CheckSwitchovers(config.ParseKnown, c.S, "default", "id-n1"), "pg cannot leave n1", "PostgreSQL 17")
 	c.Run(modeltest.Service("other", ""))
 	c.Run(pgOn("", ""))
@@ -39,9 +39,9 @@ func TestMajorUpgrade(t *testing.T) {
 	c := newPGCluster(t, 3)
 	c.Run(pgOn("n1", "version = 15"))
 	web, raised := c.Instance("web").Key, pgOn("n1", "version = 17")
-	c.refuses(raised, "needs both 15 and 17")
+	c.refuses(raised, "needs both versions 15 and 17")
 	c.Announce(types.AttrPostgreSQL, bothVersions, "n1")
-	c.says(c.Plan(raised).Warnings, "its clients stop")
+	c.says(c.Plan(raised).Warnings, "its clients are stopped")
 	c.says(c.Plan(raised).Changes, "version changed to 17", "converted", "restart web")
 	c.Deploy(raised)
 	c.Unchanged(raised)
@@ -64,7 +64,7 @@ func TestMajorUpgrade(t *testing.T) {
 	before := c.S.Systems.At("default")
 	c.Run(raised)
 	c.Unchanged(pgOn("n1", ""))
-	c.refuses(pgOn("n1", "version = 15"), "are of PostgreSQL 17", "rollback --with-state")
+	c.refuses(pgOn("n1", "version = 15"), "was written by PostgreSQL 17", "rollback --with-state")
 	c.rollBack(before.Intent)
 	c.runsVersion("17")
 	if returns, lack := c.Back(before.Generation); len(returns) != 1 || returns[0].Snapshot != "before" || len(lack) > 0 {
@@ -82,7 +82,7 @@ func TestDatabaseMovesBetweenServers(t *testing.T) {
 	second := plain + `service "second" { type = "postgresql" }`
 	c.Run(plain)
 	for i, text := range []string{second, hosted, modeltest.CarriedDatabase(""), second, hosted, second, plain, second} {
-		c.says(c.Plan(text).Changes, "its data are dumped")
+		c.says(c.Plan(text).Changes, "its data is dumped")
 		c.Data += "x"
 		c.Run(text)
 		if db := c.Instance("db"); len(c.SnapshotsOf("db")) != i+1 || !c.S.Custody.At(db.CustodyKey()).IsWith(db.InstanceSpec) {
@@ -91,7 +91,7 @@ func TestDatabaseMovesBetweenServers(t *testing.T) {
 		c.Unchanged(text)
 	}
 	c.Run(modeltest.Service("other", ""))
-	c.refuses(plain, "are in second, where it does not run")
+	c.refuses(plain, "is in second, and cannot be moved because the service is not running there")
 }
 
 func TestDatabaseDoesNotMoveIntoAnOlderServer(t *testing.T) {
@@ -103,7 +103,7 @@ func TestDatabaseDoesNotMoveIntoAnOlderServer(t *testing.T) {
 	if e == nil {
 		t.Fatal("not refused")
 	}
-	c.says(e.Hint(), `"pg" version = 17`)
+	c.says(e.Hint(), `"pg", set version = 17`)
 }
 
 func TestServerIsCheckedWhenItIsComposed(t *testing.T) {

@@ -37,7 +37,7 @@ func collationUse(s *state.State, component, primary string) types.CollationUse 
 			return use
 		}
 	}
-	return types.CollationUse{LibC: "indexes of texts"}
+	return types.CollationUse{LibC: "indexes on text columns"}
 }
 
 // CollationsToAnnounce returns a node's next types.CollationUses. found has what it has seen since its agent started. A former

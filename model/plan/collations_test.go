@@ -27,8 +27,8 @@ func TestOnlyLibrariesInUseCount(t *testing.T) {
 		{types.CollationUse{}, "15:glibc 2.41::ICU 76", "", ""},
 		{libC, newICU, "", ""},
 		{icu, newLibC, "", ""},
-		{libC, newLibC, "", "glibc 2.41 instead of glibc 2.36, which would spoil by_name in db"},
-		{icu, newICU, "", "ICU 76 instead of ICU 72, which would spoil by_title in db"},
+		{libC, newLibC, "", "glibc 2.41 instead of glibc 2.36, which would corrupt by_name in db"},
+		{icu, newICU, "", "ICU 76 instead of ICU 72, which would corrupt by_title in db"},
 		{icu, newICU, anyCollation, ""},
 	} {
 		c := newPGCluster(t, 3)

@@ -66,6 +66,6 @@ func TestConnectionOutputsRefused(t *testing.T) {
 	refused("dep.my.user", "cannot use dep.my.user yet")
 	c.Upgrade()
 	for _, secret := range []string{"dep.pg.password", "dep.my.password", "dep.kv.url"} {
-		refused(secret, "everybody on its node could read secret")
+		refused(secret, "every user on the node could read secret")
 	}
 }

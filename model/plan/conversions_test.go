@@ -88,7 +88,7 @@ func TestVolumeHasOneHolder(t *testing.T) {
 		c.Settle()
 	}
 	refused(strings.ReplaceAll(replicated, `"data"`, `"other"`), "cannot change its volume")
-	refused(strings.ReplaceAll(plain, `"data"`, `"other"`), "there are data of a postgresql")
+	refused(strings.ReplaceAll(plain, `"data"`, `"other"`), "data of the type postgresql already exists")
 
 	c.Run(modeltest.Service("other", ""))
 	if got := plan.VolumeStandings(c.S, "default")["data"]; got != plan.VolumeKept {

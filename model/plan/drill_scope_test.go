@@ -41,12 +41,12 @@ func TestWhatADrillLeavesOut(t *testing.T) {
 		want, why string
 	}{
 		{within(300, 500), "[db files] without []", ""},
-		{within(299, 500), "[db files] without [web]", "300 MiB of disk, and n1 can spare 299"},
+		{within(299, 500), "[db files] without [web]", "300 MiB of disk, but n1 has only 299"},
 		{within(300, 200), "[db] without [files web]", "of memory"},
 		{within(0, 0), "[db] without [files web]", "of disk"},
-		{whole.Without(map[string]string{"files": "no runc"}), "[db] without [files web]", "it needs files"},
-		{whole.AllowedOn(&withWorker, worker), "[db] without [files web]", "it is a worker"},
-		{plan.ScopeOfDrill(&halted, whole.Subject, []string{"files", "web"}), "[db files] without [web]", "did not run"},
+		{whole.Without(map[string]string{"files": "no runc"}), "[db] without [files web]", "the service needs files"},
+		{whole.AllowedOn(&withWorker, worker), "[db] without [files web]", "the node is a worker"},
+		{plan.ScopeOfDrill(&halted, whole.Subject, []string{"files", "web"}), "[db files] without [web]", "was not running"},
 	} {
 		out := plan.JudgeDrill(s, test.scope, plan.DrillFindings{})
 		got := fmt.Sprint(out.Stores, " without ", state.SortedKeys(out.LeftOut))

@@ -79,7 +79,7 @@ func TestDrillsNoticeAShrink(t *testing.T) {
 	}
 	drill(7, false, "1", "", "7")
 	drill(8, false, "0", "table t went from 8 to 0 rows", "7")
-	drill(9, false, "", "table t is gone (rows before: 8)", "7")
+	drill(9, false, "", "table t no longer exists (rows before: 8)", "7")
 	drill(10, false, "8", "", "10")
 }
 

@@ -14,7 +14,7 @@ func TestFiles(t *testing.T) {
 		return "service \"web\" {\n type = \"process\"\n port \"http\" {}\n run {\n command = [\"web\", self.files]\n files = { \"web.conf\" = " + text + " }\n }\n}\n"
 	}
 	c := modeltest.NewCluster(t, 1)
-	if _, diags := c.Compose(model(`"x"`)); !strings.Contains(diags.Error(), "cannot be given files yet") {
+	if _, diags := c.Compose(model(`"x"`)); !strings.Contains(diags.Error(), "uses the attribute files, which not all nodes support yet") {
 		t.Errorf("in a State that older releases read: %v", diags)
 	}
 	c.Upgrade()
@@ -23,7 +23,7 @@ func TestFiles(t *testing.T) {
 	if got := was.Spec.Files["web.conf"]; !was.Spec.Floating || got != "listen 10.0.0.1:@{port.http}\n" || was.Spec.Command[1] != "@{files}" {
 		t.Errorf("floating %t, %q, %q", was.Spec.Floating, got, was.Spec.Command)
 	}
-	if _, diags := c.Compose(model(`join("", [for i in split("", "` + strings.Repeat("x", 300) + `") : "` + strings.Repeat("y", 300) + `"])`)); !strings.Contains(diags.Error(), "more than 64") {
+	if _, diags := c.Compose(model(`join("", [for i in split("", "` + strings.Repeat("x", 300) + `") : "` + strings.Repeat("y", 300) + `"])`)); !strings.Contains(diags.Error(), "more than the limit of 64") {
 		t.Errorf("a large file: %v", diags)
 	}
 	c.Run(model(`"listen ${self.host}:${self.port.http} fast\n"`))

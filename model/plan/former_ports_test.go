@@ -72,7 +72,7 @@ func movedGit(t *testing.T) (c *modeltest.Cluster, model string) {
 	c = clusterForContainers(t)
 	c.Run(withPort("git", "n1", port222))
 	model = withPort("git", "n2", port222)
-	if got := fmt.Sprint(c.Plan(model).Warnings); !strings.Contains(got, "n1 keeps its published ports open") {
+	if got := fmt.Sprint(c.Plan(model).Warnings); !strings.Contains(got, "n1 keeps these published ports open") {
 		t.Errorf("warnings of the move: %s", got)
 	}
 	c.Run(model)
@@ -101,7 +101,7 @@ func TestOthersSpareAFormerPortOrAreWarned(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"a", "b", "c", "d", "e"} { // names break ties
 		c, model := movedGit(t)
-		if got := fmt.Sprint(c.Plan(model + withPort(name, "n1", port222)).Warnings); !strings.Contains(got, "port 222 on n1 leads to git") {
+		if got := fmt.Sprint(c.Plan(model + withPort(name, "n1", port222)).Warnings); !strings.Contains(got, "port 222 on n1 still forwards to git") {
 			t.Errorf("warnings: %s", got)
 		}
 		c.Run(model + withPort(name, "", port222))

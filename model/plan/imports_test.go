@@ -36,7 +36,7 @@ func TestOnlyFailedDeploysLeaveAVolumeTried(t *testing.T) {
 	is(plan.VolumeNew)
 	failToDeploy()
 	is(plan.VolumeTried)
-	if reason := c.Plan(volume).Changes[0].Reasons[0]; !strings.Contains(reason, "the data that it has on n1") {
+	if reason := c.Plan(volume).Changes[0].Reasons[0]; !strings.Contains(reason, "its existing data on n1") {
 		t.Errorf("the plan says: %s", reason)
 	}
 	c.Run(volume)

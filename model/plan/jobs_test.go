@@ -42,7 +42,7 @@ service "db" {
 func TestJobs(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)
-	if _, diags := c.Compose(migration + modeltest.Service("web", "")); !strings.Contains(diags.Error(), "is a job, which not all nodes know yet") {
+	if _, diags := c.Compose(migration + modeltest.Service("web", "")); !strings.Contains(diags.Error(), "is a job, which not all nodes support yet") {
 		t.Errorf("in a State that older releases read: %v", diags)
 	}
 	c.Upgrade()

@@ -59,8 +59,8 @@ func TestLocalOutputsKeepTogether(t *testing.T) {
 			t.Fatalf("%v", diags)
 		}
 		d := diags[0]
-		if d.Summary != `no node may run both service "web" and service "staff", of which it uses dep.staff.path` ||
-			d.Detail != "dep.staff.path is valid only on the node of staff. web may run on: n3. staff may run on: n1, n2." {
+		if d.Summary != `no node may run both service "web" and service "staff", which must share a node because the first uses dep.staff.path of the second` ||
+			d.Detail != "dep.staff.path is available only on the node of staff. web may run on: n3. staff may run on: n1, n2." {
 			t.Errorf("%s\n%s", d.Summary, d.Detail)
 		}
 		at := func(r config.Range) string { return strings.TrimSpace(strings.Split(text, "\n")[r.Line-1]) }
@@ -77,7 +77,7 @@ func TestLocalOutputsKeepTogether(t *testing.T) {
 			t.Error(got)
 		}
 		_, diags := c.Compose(text + modeltest.Pin(`papers = ["n2"], web = ["n1"]`))
-		if len(diags) != 1 || !strings.Contains(diags[0].Detail, "All of these must be on one node: papers, staff, batch, web.") {
+		if len(diags) != 1 || !strings.Contains(diags[0].Detail, "All of these services must be on the same node: papers, staff, batch, web.") {
 			t.Errorf("%+v", diags)
 		}
 	})
@@ -94,7 +94,7 @@ func TestLocalOutputsKeepTogether(t *testing.T) {
 			t.Error(got)
 		}
 		_, diags := c.Compose(both + user("many", `"staff"`, "instances = 2", "dep.staff.path"))
-		if len(diags) != 1 || !strings.Contains(diags[0].Summary, `"many" wants 2 instances and only 1`) {
+		if len(diags) != 1 || !strings.Contains(diags[0].Summary, `"many" needs 2 instances, but only 1`) {
 			t.Errorf("%+v", diags)
 		}
 	})
@@ -138,7 +138,7 @@ func TestSettingsInACircle(t *testing.T) {
 		return database(name, "postgresql-database", fmt.Sprintf("connects_to = { o = %q }\n settings = { postgresqlDatabase = dep.o.database }", other))
 	}
 	_, diags := c.Compose(one("a", "b") + one("b", "a"))
-	if !strings.Contains(diags.Error(), "need themselves") {
+	if !strings.Contains(diags.Error(), "depend on themselves") {
 		t.Errorf("%v", diags)
 	}
 }

@@ -12,7 +12,7 @@ func TestLocaleOfADatabase(t *testing.T) {
 		return fmt.Sprintf("service \"pg\" { type = \"postgresql\" }\nservice \"db\" {\n type = \"postgresql-database\"\n settings = { locale = %q }\n}\n", locale)
 	}
 	c := newPGCluster(t, 1)
-	c.refuses(with("German"), "names none")
+	c.refuses(with("German"), "not a valid locale name")
 	c.Run(with("de-DE"))
 	if said := fmt.Sprint(c.Plan(with("de-DE")).Warnings); strings.Contains(said, "locale") {
 		t.Errorf("an unchanged model: %s", said)

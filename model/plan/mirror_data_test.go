@@ -34,7 +34,7 @@ func TestRecoveryKeepsAMirrorOnlyOnTwoNodesWithDRBD(t *testing.T) {
 			}
 			p := commitRecovery(t, now, r)
 			now.Settle()
-			isTold := strings.Contains(fmt.Sprint(p.Services), "its mirror needs")
+			isTold := strings.Contains(fmt.Sprint(p.Services), "mirror is ignored, because it needs")
 			if web := now.Instance("web"); web.Phase != state.Active || web.OnMirror() != c.mirrored || isTold == c.mirrored {
 				t.Errorf("web is %s in %q: %+v", web.Phase, web.Carrier, p.Services)
 			}
@@ -61,7 +61,7 @@ func TestMirrorFreeIsNotRaisedBeyondTheNodesRoom(t *testing.T) {
 		maps.Copy(n.Attributes, map[string]string{state.AttrDisk: fmt.Sprint(20 << 30), state.AttrDiskFree: fmt.Sprint(8 << 30)})
 	}
 	for size, fits := range map[string]bool{"512MiB": true, "8GiB": true, "20GiB": false} {
-		if _, diags := c.Compose(modeltest.Mirrored("mirror = true\nmirror_free = \"" + size + "\"")); fits == strings.Contains(fmt.Sprint(diags), "to spare") {
+		if _, diags := c.Compose(modeltest.Mirrored("mirror = true\nmirror_free = \"" + size + "\"")); fits == strings.Contains(fmt.Sprint(diags), "more disk space on each node") {
 			t.Errorf("%s: %v", size, diags)
 		}
 	}

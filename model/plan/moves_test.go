@@ -25,7 +25,7 @@ func TestMovesWait(t *testing.T) {
 		return text.String() + "distribution {\n pin = { " + strings.Join(pins, ", ") + " }\n" + more + "}\n"
 	}
 	c.Run(models("n1", ""))
-	for more, want := range map[string]string{"": "the data of 6 services move: at most 16 at once, and 4 to one node", "moves = 3\n": "the data of 6 services move: at most 3 at once, and 3 to one node"} {
+	for more, want := range map[string]string{"": "the data of 6 services moves to other nodes: at most 16 moves run at the same time, and at most 4 to the same node", "moves = 3\n": "the data of 6 services moves to other nodes: at most 3 moves run at the same time, and at most 3 to the same node"} {
 		if p := c.Plan(models("n2", more)); len(p.Warnings) != 1 || p.Warnings[0] != want {
 			t.Errorf("%q: %q", more, p.Warnings)
 		}

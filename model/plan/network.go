@@ -113,7 +113,7 @@ func (c *composer) checkReach(s *config.Service, node string) {
 		if !types.Runs(s.Type) {
 			why = fmt.Sprintf("the connections of a service of type %s are not redirected", s.Type)
 		}
-		summary := fmt.Sprintf("%s on %s cannot reach the closed (cluster-only) port of %s on %s: %s", s.Name, c.in.State.NodeName(node), t.Name, c.in.State.NodeName(nodes[i]), why)
+		summary := fmt.Sprintf("%s on %s cannot reach the closed port of %s on %s: %s", s.Name, c.in.State.NodeName(node), t.Name, c.in.State.NodeName(nodes[i]), why)
 		if c.in.Adapt {
 			c.warnOnce("%s", summary)
 		} else {

@@ -142,7 +142,7 @@ func TestNetworkChangesInPlace(t *testing.T) {
 	mentions(t, diags, "expose, which not all nodes support yet")
 	c.Run(public)
 	keys := c.Keys()
-	mentions(t, c.Plan(closed).Changes, "port http admits only the services of default, other its aliases changed")
+	mentions(t, c.Plan(closed).Changes, "port http accepts connections only from the services of default, other its aliases changed")
 	if c.Plan(closed).Digest == c.Plan(public).Digest {
 		t.Error("the digest does not tell the plans apart")
 	}
@@ -159,7 +159,7 @@ func TestClientsThatAreNotRedirected(t *testing.T) {
 	t.Parallel()
 	model := closedPorts + redisDB + clientOfDB("dep.db.address.main", "n2")
 	rootless := redirecting(t)
-	mentions(t, rootless.Plan(model).Warnings, "node n2 cannot close ports without root and BPF, so only a firewall keeps strangers from db.main")
+	mentions(t, rootless.Plan(model).Warnings, "node n2 cannot close ports, because its agent lacks root or BPF, so only a firewall can block outside access to db.main")
 	rootless.Run(model)
 	mentions(t, rootless.Instance("web").Spec.Env, "10.0.0.2:8000")
 
@@ -169,7 +169,7 @@ func TestClientsThatAreNotRedirected(t *testing.T) {
 	c := redirecting(t, "n1", "n2", "n3")
 	module := closedPorts + redisDB + "service \"app\" {\ntype = \"dysnomia\"\ndepends_on = [\"db\"]\nsettings = { module = \"m\", at = dep.db.address.main }\n}\n"
 	_, diags = c.Compose(module + modeltest.Pin(`db = ["n2"], app = ["n1"]`))
-	mentions(t, diags, "of which it uses a closed port")
+	mentions(t, diags, "the first uses a closed port")
 	c.Run(module + modeltest.Pin(`db = ["n2"]`))
 	mentions(t, c.Where()+" "+c.Instance("app").Spec.Settings["at"], "app@n2 db@n2 10.0.0.2:8000")
 }
@@ -178,7 +178,7 @@ func TestPlansTellOfPublicPorts(t *testing.T) {
 	t.Parallel()
 	c := redirecting(t, "n1", "n2", "n3")
 	model := redisDB + modeltest.Service("site", modeltest.Port) + clientOfDB("dep.db.url", "n2")
-	mentions(t, plan.ExposureWarnings(c.S, modeltest.Parse(t, model)), "anybody can connect to db.main, which")
+	mentions(t, plan.ExposureWarnings(c.S, modeltest.Parse(t, model)), "anybody can connect to db.main, although")
 	for top, public := range map[string]int{closedPorts: 0, "expose = \"public\"\n": 2} {
 		warnings, ports := plan.ExposureWarnings(c.S, modeltest.Parse(t, top+model)), plan.PublicPorts(c.MustCompose(top+model))
 		if warnings != nil || len(ports) != public {

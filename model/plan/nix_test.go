@@ -38,7 +38,7 @@ func TestNixNeedsANodeThatMounts(t *testing.T) {
 	c.Must(state.UpdateNode{ID: "id-n1", Attributes: a, Host: "10.0.0.1"})
 	c.Upgrade()
 	text := modeltest.Service("web", `package = "/nix/store/00000000000000000000000000000000-web"`)
-	if _, diags := c.Compose(text); !strings.Contains(diags.Text(modeltest.Source(text), 500, false), "programs from the Nix store need that") {
+	if _, diags := c.Compose(text); !strings.Contains(diags.Text(modeltest.Source(text), 500, false), "which programs from the Nix store require") {
 		t.Error(diags)
 	}
 }

@@ -34,14 +34,14 @@ func TestPausesFollowTheGates(t *testing.T) {
 		{"the database restarts", db("1", managed) + web("1", onDB), db("2", managed) + web("2", onDB), "it has to wait for db"},
 		{"through another service", chain("1"), chain("2"), "it has to wait for db"},
 		{"in order", db("1", managed) + web("1", ""), db("2", managed) + web("2", `activates_after = ["db"]`), "it has to wait for db"},
-		{"the database moves", db("1", managed) + web("1", onDB) + on("db", "n1"), db("1", managed) + web("1", onDB) + on("db", "n2"), "it stops before db does"},
-		{"the database goes", sqlite + web("1", onDB), web("1", ""), "it stops before db does"},
+		{"the database moves", db("1", managed) + web("1", onDB) + on("db", "n1"), db("1", managed) + web("1", onDB) + on("db", "n2"), "it must stop before db does"},
+		{"the database goes", sqlite + web("1", onDB), web("1", ""), "it must stop before db does"},
 		{"it moves with its state", web("1", managed) + on("web", "n1"), web("1", managed) + on("web", "n2"), "it has a state"},
 		{"it moves", web("1", "") + on("web", "n1"), web("1", "") + on("web", "n2"), "its address changes"},
 		{"it moves behind a shared port", webServer("web", "1", shared, "") + on("web", "n1"), webServer("web", "1", shared, "") + on("web", "n2"), ""},
 		{"a fixed port stays", fixed("web", "1", "7001"), fixed("web", "2", "7001"), ""},
 		{"a fixed port changes", fixed("web", "1", "7001"), fixed("web", "1", "7002"), "its port 7001 closes"},
-		{"ports are swapped", fixed("web", "1", "7001") + fixed("db", "1", "7002") + both, fixed("web", "1", "7002") + fixed("db", "1", "7001") + both, "its port 7001 goes to db"},
+		{"ports are swapped", fixed("web", "1", "7001") + fixed("db", "1", "7002") + both, fixed("web", "1", "7002") + fixed("db", "1", "7001") + both, "its port 7001 is reassigned to db"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -74,7 +74,7 @@ func TestFilesInterruptDependents(t *testing.T) {
 	c.Run(model("1"))
 	p := c.Plan(model("2"))
 	p.ExplainPauses(c.S, map[string]bool{c.Instance("db").Key: true})
-	if pauseOf(t, p, "db") != "it has files in its state directory" || pauseOf(t, p, "web") != "it has to wait for db" {
+	if pauseOf(t, p, "db") != "it has files in its data directory" || pauseOf(t, p, "web") != "it has to wait for db" {
 		t.Errorf("%+v", p.Changes)
 	}
 }

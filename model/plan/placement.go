@@ -722,7 +722,7 @@ func (c *composer) awaitsState(s *config.Service, id string) bool {
 
 func (in Compose) whyWait(s *config.Service, id string) string {
 	if in.custodian(s) == id {
-		return "the service's data is on that node, and the service has not failed over to a snapshot on another node so far"
+		return "the service's data is on that node, and the service does not fail over to a snapshot on another node, or not yet"
 	}
 	return "no other node may run the service"
 }

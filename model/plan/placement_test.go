@@ -86,8 +86,8 @@ func TestCapacity(t *testing.T) {
 		t.Errorf("%v %+v", diags, m.Instances)
 	}
 	_, diags := other(nodes + needs("x", `"1.5GiB"`))
-	if len(diags) != 1 || diags[0].Summary != `there is no place for service "x"` || diags[0].Detail !=
-		`n1: no room: it needs 1.5 GiB memory, and 1 GiB of 4 GiB is free; n2: no room: it needs 1.5 GiB memory, and 0 of 2 GiB is free; n3: its memory is "none", which is no amount.` {
+	if len(diags) != 1 || diags[0].Summary != `no node has a place for service "x"` || diags[0].Detail !=
+		`n1: not enough capacity: the service needs 1.5 GiB memory, but only 1 GiB of 4 GiB is free; n2: not enough capacity: the service needs 1.5 GiB memory, but only 0 of 2 GiB is free; n3: the node's memory is "none", which is not a valid amount.` {
 		t.Errorf("%+v", diags)
 	}
 	if r := c.Instance("a"); r.Needs["memory"] != 3<<30*1000 {
@@ -118,7 +118,7 @@ func TestMakingRoom(t *testing.T) {
 	for _, ch := range p.Changes {
 		switch {
 		case ch.Service == "c" && ch.Action == plan.ActStart:
-		case ch.Action == plan.ActMove && strings.Contains(ch.Reasons[0], "it cannot stay on n") && strings.Contains(ch.Reasons[0], "no room: it needs 2 cores, and 0 of 4 is free"):
+		case ch.Action == plan.ActMove && strings.Contains(ch.Reasons[0], "it cannot stay on n") && strings.Contains(ch.Reasons[0], "not enough capacity: the service needs 2 cores, but only 0 of 4 is free"):
 		default:
 			t.Errorf("%+v", ch)
 		}
@@ -147,7 +147,7 @@ func TestAttributeChange(t *testing.T) {
 	if strings.Contains(c.Where(), "a@"+home) || !strings.Contains(c.Where(), was[strings.Index(was, "b@"):]) {
 		t.Errorf("%s became %s", was, c.Where())
 	}
-	if g, _ := c.S.Generation("default", c.S.Systems.At("default").Generation); !strings.Contains(g.Why, "constraint zone = a: its zone is \"b\"") {
+	if g, _ := c.S.Generation("default", c.S.Systems.At("default").Generation); !strings.Contains(g.Why, "constraint zone = a: the node's zone is \"b\"") {
 		t.Errorf("why: %s", g.Why)
 	}
 }
@@ -168,17 +168,17 @@ func TestAntiAffinity(t *testing.T) {
 		}
 	}
 	_, diags := c.Compose(nodes + modeltest.Service("a", "instances = 2\nconstraint {\n distinct_property = \"zone\"\n}") + modeltest.Service("b", apart("attribute = \"zone\"")))
-	if len(diags) != 1 || !strings.Contains(diags[0].Detail, "with the same zone, and they are to be apart") {
+	if len(diags) != 1 || !strings.Contains(diags[0].Detail, "with the same zone, and the two must run apart") {
 		t.Errorf("%+v", diags)
 	}
 	_, diags = c.Compose(modeltest.Service("a", "instances = 5"))
-	if len(diags) != 1 || !strings.Contains(diags[0].Summary, "wants 5 instances and only 4 of the nodes may run it") {
+	if len(diags) != 1 || !strings.Contains(diags[0].Summary, "needs 5 instances, but only 4 of the nodes may run it") {
 		t.Errorf("%+v", diags)
 	}
 	local := "service \"db\" {\n type = \"sqlite-database\"\n}\n" +
 		"service \"user\" {\n type = \"process\"\n depends_on = [\"db\"]\n run {\n command = [dep.db.path]\n }\n anti_affinity {\n services = [\"db\"]\n }\n}\n"
 	_, diags = c.Compose(local)
-	if len(diags) != 1 || !strings.Contains(diags[0].Summary, "both must be on one node") {
+	if len(diags) != 1 || !strings.Contains(diags[0].Summary, "must also share a node") {
 		t.Errorf("%+v", diags)
 	}
 }
@@ -198,7 +198,7 @@ func TestSticky(t *testing.T) {
 	}
 	for _, sticky := range []string{"stateful", "all"} {
 		_, diags := c.Compose(text(fmt.Sprintf("sticky = %q", sticky)))
-		if len(diags) != 1 || !strings.Contains(diags[0].Detail, "it is deployed on "+home+" and does not move (sticky = \""+sticky+"\")") {
+		if len(diags) != 1 || !strings.Contains(diags[0].Detail, "the service is deployed on "+home+" and does not move (sticky = \""+sticky+"\")") {
 			t.Errorf("%s: %+v", sticky, diags)
 		}
 	}
@@ -278,7 +278,7 @@ func TestExplain(t *testing.T) {
 		not[c.S.NodeName(r.Node)] = r.Why
 	}
 	other := map[string]string{"id-n1": "n2", "id-n2": "n1"}[on.Node]
-	for node, want := range map[string]string{other: "as few instances as", "n3": `constraint zone = a: its zone is "b"`, "n4": "it is down", "n5": "pinned to n1, n2, n3, n4", "n6": "the model has node blocks, and none for it"} {
+	for node, want := range map[string]string{other: "as few instances as", "n3": `constraint zone = a: the node's zone is "b"`, "n4": "the node is down", "n5": "pinned to n1, n2, n3, n4", "n6": "the model has node blocks, but none for this node"} {
 		if !strings.Contains(not[node], want) {
 			t.Errorf("%s: %q, want %q", node, not[node], want)
 		}
@@ -287,7 +287,7 @@ func TestExplain(t *testing.T) {
 		t.Errorf("chosen: %q", on.Why)
 	}
 	c.Run(text)
-	if got := explain("a")[0]; got.On[0].Why != "it is there already" {
+	if got := explain("a")[0]; got.On[0].Why != "the service already runs on this node" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -311,7 +311,7 @@ func TestWhyStopped(t *testing.T) {
 			why[ch.Service] = ch.Reasons[0]
 		}
 	}
-	if !strings.Contains(why["b"], "node "+home+" is down, and no other may run it now") || !strings.Contains(why["c"], "it waits for b") {
+	if !strings.Contains(why["b"], "node "+home+" is down, and no other node may run the service now") || !strings.Contains(why["c"], "the service waits for b") {
 		t.Errorf("%v", why)
 	}
 }

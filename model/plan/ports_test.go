@@ -32,7 +32,7 @@ func TestPortsOfTheReference(t *testing.T) {
 		t.Fatalf("after the wrap: got %s, want %s", got, want)
 	}
 	_, diags := c.Compose(abc + d + modeltest.Service("f", modeltest.Port) + modeltest.Pin(`a = ["n1", "n2"], b = ["n2"], c = ["n1"], d = ["n2"], e = ["n2"], f = ["n2"]`))
-	if !strings.Contains(diags.Error(), "the private ports of 3000-3003 are used up, by a.http, e.http, b.http, d.http") {
+	if !strings.Contains(diags.Error(), "the private ports in the range 3000-3003 are used up, by a.http, e.http, b.http, d.http") {
 		t.Errorf("depleted: %v", diags)
 	}
 }
@@ -47,7 +47,7 @@ func TestRangeInPieces(t *testing.T) {
 	if got, want := c.Ports(), "a@n1=80 b@n1=443 c@n1=9000 d@n1=9001"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if _, diags := c.Compose(ids + all + modeltest.Service("e", modeltest.Port)); !strings.Contains(diags.Error(), "of 80, 443, 9000-9001 are used up, by a.http, b.http, c.http, d.http") {
+	if _, diags := c.Compose(ids + all + modeltest.Service("e", modeltest.Port)); !strings.Contains(diags.Error(), "in the range 80, 443, 9000-9001 are used up, by a.http, b.http, c.http, d.http") {
 		t.Errorf("%v", diags)
 	}
 }
@@ -76,7 +76,7 @@ func TestSharedAndFixedNumbers(t *testing.T) {
 		c, old := modeltest.NewCluster(t, 1), modeltest.Service("y", modeltest.Port)
 		c.Run(old)
 		both := old + modeltest.Service("z", strings.Replace(fixed, "3000", "8000", 1))
-		if _, diags := c.Compose(both); !diags.HasErrors() || !strings.Contains(diags[0].Hint, "y.http got it automatically") {
+		if _, diags := c.Compose(both); !diags.HasErrors() || !strings.Contains(diags[0].Hint, "y.http was assigned that port automatically") {
 			t.Errorf("%+v", diags)
 		}
 		c.Run(`ids "ports" { private = "9000-9999" }` + "\n" + both)
@@ -100,7 +100,7 @@ func TestSharedAndFixedNumbers(t *testing.T) {
 			}
 		}
 		_, diags := c.Compose(ids + modeltest.Service("a", shared) + modeltest.Service("b", shared) + modeltest.Service("c", shared))
-		if !strings.Contains(diags.Error(), "shared ports of 5000-5001 are used up") {
+		if !strings.Contains(diags.Error(), "shared ports in the range 5000-5001 are used up") {
 			t.Errorf("%v", diags)
 		}
 	})

@@ -210,8 +210,8 @@ func TestRecoveryNamesTheNodeOfSiblingsOnce(t *testing.T) {
 func TestRecoveryKnowsWhatServersLack(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ nodes, installed, unplaced, blocked string }{
-		"no programs":     {"m1 m2", "", "not on m1: pg: it has no PostgreSQL server installed: install PostgreSQL 15 there", ""},
-		"another version": {"m1 m2", "17::", "it has PostgreSQL 17, and the data are of 15: install PostgreSQL 15 there", ""},
+		"no programs":     {"m1 m2", "", "not on m1: pg: the node has no PostgreSQL server installed: install PostgreSQL 15 there", ""},
+		"another version": {"m1 m2", "17::", "the node has PostgreSQL 17, but the data needs version 15: install PostgreSQL 15 there", ""},
 		"one node":        {"m1", "15::", "", "strict = true needs a replica"},
 		"all is there":    {"m1 m2", "15::", "", ""},
 	} {

@@ -85,7 +85,7 @@ func (x *replicaChoice) obstacle(id string) string {
 	case !has && n.TakesNothingNew() != "", n.Sick != "" && replica.Status != state.Sync:
 		return n.TakesNothingNew()
 	case x.server.HasClosedPort() && !n.Redirects() && x.shutsOut(x.now.Primary, id):
-		return "the node cannot reach the primary's closed (cluster-only) port, because that requires an agent with root and BPF"
+		return "the node cannot reach the primary's closed port (open to the cluster only), because that requires an agent with root and BPF"
 	}
 	why := cmp.Or(x.excluded[id], x.cannotRead(x.server, majors{x.major, x.major}, x.now.Primary, id), x.portConflict(x.server, id))
 	if why != "" || has {

@@ -197,7 +197,7 @@ func TestMoveWithoutReplicasIsASwitchover(t *testing.T) {
 	const public = `port "main" { expose = "public" }`
 	c.Run(pgOn("n1", public))
 	web := c.Instance("web")
-	c.says(c.Plan(pgOn("n2", public)).Changes, "switchover, once a replica on n2", "its data follow pg")
+	c.says(c.Plan(pgOn("n2", public)).Changes, "switchover, once a replica on n2", "its data moves with pg")
 	c.Deploy(pgOn("n2", public))
 	c.has("n1: n2")
 	c.Sync("n2")
@@ -223,7 +223,7 @@ func TestDrainSwitchesOverAndReplacesReplicas(t *testing.T) {
 	c.Drain("n1", true)
 	c.adapts("n3")
 	c.has("n3: n1 n2")
-	c.says(plan.MayLeave(config.ParseKnown, c.S, "id-n1"), "goes once another one is in sync")
+	c.says(plan.MayLeave(config.ParseKnown, c.S, "id-n1"), "is removed once another replica is in sync")
 	c.Sync("n1")
 	c.has("n3: n1 n2")
 	c.Sync("n2")
@@ -236,7 +236,7 @@ func TestDrainSwitchesOverAndReplacesReplicas(t *testing.T) {
 		t.Error(why)
 	}
 	c.Fenced("n3")
-	c.says(plan.MayLeave(config.ParseKnown, c.S, "id-n2"), "the primary does not run")
+	c.says(plan.MayLeave(config.ParseKnown, c.S, "id-n2"), "the primary is not running")
 }
 
 func TestReplicaIsReplacedOnlyForLastingTrouble(t *testing.T) {
@@ -278,11 +278,11 @@ func TestNodesThatCannotHaveAReplica(t *testing.T) {
 	t.Parallel()
 	const rules = "replicas = 1\n resources { memory = \"1GB\" }\n constraint {\n attribute = \"disks\"\n value = \"ssd\"\n}\n"
 	for _, x := range []struct{ attribute, value, why string }{
-		{types.AttrPostgreSQL, "17:glibc 2.36:", "it has PostgreSQL 17, and the data are of 15"},
-		{types.AttrPostgreSQL, "15:glibc 2.41:", "sorts texts with glibc 2.41"},
+		{types.AttrPostgreSQL, "17:glibc 2.36:", "the node has PostgreSQL 17, but the data needs version 15"},
+		{types.AttrPostgreSQL, "15:glibc 2.41:", "sorts text with glibc 2.41"},
 		{types.AttrPostgreSQL, "", "no PostgreSQL"},
 		{state.AttrArch, "arm64", "architecture arm64"},
-		{state.AttrMemory, "500MB", "not enough memory"},
+		{state.AttrMemory, "500MB", "does not have enough memory"},
 		{state.AttrNetwork, "", "closed port"},
 		{"disks", "hdd", "ssd"},
 	} {
@@ -291,7 +291,7 @@ func TestNodesThatCannotHaveAReplica(t *testing.T) {
 			c.Announce(name, value, "n1", "n2")
 		}
 		c.Announce(x.attribute, x.value, "n2")
-		c.says(c.Plan(pgOn("n1", rules)).Warnings, "nodes for 0", x.why)
+		c.says(c.Plan(pgOn("n1", rules)).Warnings, "nodes for only 0", x.why)
 		c.refuses(pgOn("n1", rules+"strict = true"), "is strict", x.why)
 		c.Run(pgOn("n1", rules))
 		c.has("n1:")
@@ -305,7 +305,7 @@ func TestReplicaPrefersANodeWithTheExtensions(t *testing.T) {
 	c.Announce(types.AttrPostgreSQL, types.FormatInstallations([]types.Installation{{Major: 15, Extensions: []string{"postgis", "vector"}}}), "n1", "n3")
 	c.Run(pgOn("n1", "replicas = 1"))
 	c.has("n1: n3")
-	c.says(c.Plan(pgOn("n1", "replicas = 2")).Warnings, "n2 lacks extensions", "postgis, vector")
+	c.says(c.Plan(pgOn("n1", "replicas = 2")).Warnings, "n2 lacks PostgreSQL extensions", "postgis, vector")
 }
 
 func TestReplicaKeepsRoomForItsServerAlone(t *testing.T) {
@@ -314,7 +314,7 @@ func TestReplicaKeepsRoomForItsServerAlone(t *testing.T) {
 	const needs = "resources { memory = \"1GB\" }\n"
 	c.Announce(state.AttrMemory, "1500MB", "n1", "n2")
 	c.replicated(needs)
-	c.refuses(pgOn("n1", needs+"replicas = 1")+modeltest.Service("big", needs), "no place")
+	c.refuses(pgOn("n1", needs+"replicas = 1")+modeltest.Service("big", needs), "no node has a place")
 	c.MustCompose(pgOn("n1", needs) + modeltest.Service("big", needs))
 	c.Run(pgOn("n2", needs+"replicas = 1"))
 	c.has("n2: n1")

@@ -49,7 +49,7 @@ func TestRequires(t *testing.T) {
 	if got := c.Where(); !strings.HasPrefix(got, "web@") {
 		t.Errorf("both lack something: %q", got)
 	}
-	if _, diags := c.Compose(model); !strings.Contains(diags.Error(), `no node may run service "web"`) || !strings.Contains(diags[0].Detail, "it does not have python3 >= 3.11") {
+	if _, diags := c.Compose(model); !strings.Contains(diags.Error(), `no node may run service "web"`) || !strings.Contains(diags[0].Detail, "the node does not have python3 >= 3.11") {
 		t.Errorf("a new deployment: %+v", diags)
 	}
 }

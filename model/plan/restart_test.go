@@ -41,7 +41,7 @@ func TestRestart(t *testing.T) {
 		}
 		return list
 	}
-	if p := restart(t, c, plan.Restart{Services: []string{"web"}, Node: "id-n2"}); len(p.Changes) != 1 || p.Changes[0].Reasons[0] != "it starts anew" || p.Changes[0].Pause != "" {
+	if p := restart(t, c, plan.Restart{Services: []string{"web"}, Node: "id-n2"}); len(p.Changes) != 1 || p.Changes[0].Reasons[0] != "it is restarted" || p.Changes[0].Pause != "" {
 		t.Errorf("the plan is %+v", p.Changes)
 	}
 	if got := changed(); len(got) != 1 || got[0] != "web@id-n2" {

@@ -37,7 +37,7 @@ func TestRootOnlyWhereItIsAllowed(t *testing.T) {
 		t.Errorf("no node allows it: %v", diags)
 	}
 	allow("n2", "yes")
-	if p := c.Plan(asRoot); !slices.Equal(p.Warnings, []string{"admin runs as root on n2: it may do everything there"}) {
+	if p := c.Plan(asRoot); !slices.Equal(p.Warnings, []string{"admin runs as root on n2, so the service has full control there"}) {
 		t.Errorf("warnings: %q", p.Warnings)
 	}
 	c.Run(asRoot)
@@ -53,7 +53,7 @@ func TestRootOnlyWhereItIsAllowed(t *testing.T) {
 	}
 }
 
-const noControlGroup = "its agent has no control group that can; isonomia doctor on that node says what to do"
+const noControlGroup = "the node's agent has no cgroup that can enforce the limit; run isonomia doctor on that node to see what to do"
 
 func TestNodesWithoutLimits(t *testing.T) {
 	t.Parallel()
@@ -136,7 +136,7 @@ func TestPortThatIsNotTold(t *testing.T) {
 func TestPlanNamesDatabases(t *testing.T) {
 	t.Parallel()
 	p := modeltest.NewCluster(t, 1).Plan("service \"a\" { type = \"postgresql-database\" }\nservice \"b\" {\n type = \"mysql-database\"\n settings = { mysqlDatabase = \"prod\" }\n}")
-	if len(p.Changes) != 2 || !slices.Contains(p.Changes[0].Reasons, `its database is called "a"`) || !slices.Contains(p.Changes[1].Reasons, `its database is called "prod"`) {
+	if len(p.Changes) != 2 || !slices.Contains(p.Changes[0].Reasons, `its database is named "a"`) || !slices.Contains(p.Changes[1].Reasons, `its database is named "prod"`) {
 		t.Errorf("%+v", p.Changes)
 	}
 }

@@ -135,8 +135,8 @@ func TestTrustIsExplained(t *testing.T) {
 	t.Parallel()
 	c := newPGCluster(t, 3)
 	c.demote("n2", "n3")
-	c.says(c.Plan(pgOn("n1", "replicas = 1")).Warnings, "nodes for 0", "n2: it is a worker that the pin does not name")
-	c.refuses(pgOn("n1", "replicas = 1\n strict = true"), "the pin does not name")
+	c.says(c.Plan(pgOn("n1", "replicas = 1")).Warnings, "nodes for only 0", "n2: the node is a worker, and the service is not pinned to it")
+	c.refuses(pgOn("n1", "replicas = 1\n strict = true"), "the service is not pinned to it")
 }
 
 func TestReadableBy(t *testing.T) {

@@ -23,7 +23,7 @@ func TestTypeChanged(t *testing.T) {
 	if diags := compose("sqlite-database"); diags.HasErrors() {
 		t.Error(diags)
 	}
-	if diags := compose("git-repository"); !diags.HasErrors() || !strings.Contains(diags.Error(), "data of a sqlite-database") {
+	if diags := compose("git-repository"); !diags.HasErrors() || !strings.Contains(diags.Error(), "data of the type sqlite-database") {
 		t.Errorf("another type: %v", diags)
 	}
 }
@@ -42,7 +42,7 @@ func TestContainerChanged(t *testing.T) {
 	c.MustCompose(in("b")) // it never ran, and has no data
 	c.Settle()
 	c.MustCompose(in("a"))
-	if _, diags := c.Compose(in("b")); !diags.HasErrors() || !strings.Contains(diags.Error(), `are in service "a", and it is to be in service "b"`) {
+	if _, diags := c.Compose(in("b")); !diags.HasErrors() || !strings.Contains(diags.Error(), `is in service "a", but the model now puts the service in service "b"`) {
 		t.Errorf("another server: %v", diags)
 	}
 }

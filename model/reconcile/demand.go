@@ -88,7 +88,7 @@ func (t *turn) asleep(r state.Instance) {
 		if t.blockedByLeftover(r) || !t.mayRun(r) || !t.due(t.own.Failures[r.Key]) {
 			return
 		}
-		why := "a client has connected"
+		why := "a client or another service needs the sleeping service"
 		switch {
 		case r.OnDemand == nil:
 			why = "the service no longer runs on demand"

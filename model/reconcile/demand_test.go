@@ -211,12 +211,12 @@ func TestTimetable(t *testing.T) {
 		want  string
 	}{
 		{0, false, "wake after 1h0m0s"},
-		{time.Hour, false, "its run of 2027-01-15 09:00:00 is due"},
+		{time.Hour, false, "the run scheduled for 2027-01-15 09:00:00 is due"},
 		{2 * time.Hour, false, ""}, // it runs still
-		{150 * time.Minute, true, "it has ended itself"},
+		{150 * time.Minute, true, "the program has exited on its own"},
 		{150 * time.Minute, false, "wake after 3h0m0s"},
-		{7 * time.Hour, false, "its run of 2027-01-15 15:00:00 is due, and 4 before it did not take place"},
-		{7 * time.Hour, true, "it has ended itself"},
+		{7 * time.Hour, false, "the run scheduled for 2027-01-15 15:00:00 is due, and 4 earlier runs were missed"},
+		{7 * time.Hour, true, "the program has exited on its own"},
 	} {
 		if got := next(k.after, k.done); got != k.want {
 			t.Errorf("after %v: %q, not %q", k.after, got, k.want)

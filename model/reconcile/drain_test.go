@@ -59,7 +59,7 @@ func TestDrainSaysWhyItStops(t *testing.T) {
 	c.Run(modeltest.Service("fixed", "") + "distribution {\n pin = { fixed = [\"n1\"] }\n}\n")
 	c.Drain("n1", true)
 	p, diags := plan.Adaptation(c.S, c.Intent(1))
-	want := []string{"node n1 is drained, and no other may run it now"}
+	want := []string{"node n1 is drained, and no other node may run the service now"}
 	if diags.HasErrors() || len(p.Changes) != 1 || p.Changes[0].Action != plan.ActStop || !slices.Equal(p.Changes[0].Reasons, want) {
 		t.Errorf("%+v, %v", p.Changes, diags)
 	}

@@ -121,16 +121,16 @@ func TestWhyNoTakeOver(t *testing.T) {
 		at     time.Time
 		want   string
 	}{
-		{scheduled, func(*modeltest.Cluster) {}, now, "its node is up"},
+		{scheduled, func(*modeltest.Cluster) {}, now, "the service's node is up"},
 		{scheduled, func(c *modeltest.Cluster) { c.Down("n1") }, now, "whether the node comes back"},
 		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, ""},
 		{scheduled + `take_over = "never"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, `take_over = "never"`},
-		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "no schedule"},
+		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "no snapshot schedule"},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "restore db --take-over"},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1"); c.Down("n2") }, now, "start n1 again"},
 		{`copies = 2
 			take_over = "5m"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now.Add(1000 * time.Hour), ""},
-		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now.Add(3 * time.Hour), "older than twice its schedule"},
+		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now.Add(3 * time.Hour), "older than twice the snapshot interval"},
 		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1"); c.Down("n2") }, now, "no other node that is up"},
 	} {
 		c := copied(t, x.policy)

@@ -104,8 +104,8 @@ func TestStatesGoOnFromSnapshotsWithoutTheirMirror(t *testing.T) {
 func TestMirrorIsRefusedWithoutASecondNode(t *testing.T) {
 	t.Parallel()
 	for want, spoil := range map[string]func(*state.Node){
-		"drbd-utils":           func(n *state.Node) { n.Attributes[state.AttrModules] = types.SQLite },
-		"a pin must name both": func(n *state.Node) { n.Server = !n.Server },
+		"drbd-utils":               func(n *state.Node) { n.Attributes[state.AttrModules] = types.SQLite },
+		"only if a pin lists both": func(n *state.Node) { n.Server = !n.Server },
 		"MB free": func(n *state.Node) {
 			n.Attributes[state.AttrDisk] = "9000000000"
 			n.Attributes[state.AttrDiskFree] = "500000000"

@@ -285,7 +285,7 @@ func TestEndOfArchiveMustBeNamed(t *testing.T) {
 	c.AddSnapshot("pg", state.Snapshot{ID: "wal", Archive: state.Archive{Chain: "a", Routine: true}})
 	for _, onto := range []string{"", "id-n2"} {
 		_, err := reconcile.PlanRestore(c.S, reconcile.RestoreRequest{System: "default", Service: "pg", Onto: onto})
-		wantRefusal(t, err, "Name a time")
+		wantRefusal(t, err, "Specify a point in time")
 	}
 }
 

@@ -49,7 +49,7 @@ func TestMistakes(t *testing.T) {
 		"* * 0 * *":       "day of the month",
 		"* * * * fun":     "day of the week",
 		"*/0 * * * *":     "no step",
-		"0 0 31 feb *":    "no such day",
+		"0 0 31 feb *":    "a day that does not exist",
 		"-1 * * * *":      "minute",
 		"1,,2 * * * *":    "minute",
 		"0 0 30,31 2 * *": "6 fields",

@@ -252,12 +252,12 @@ func TestWhyStay(t *testing.T) {
 		happens func(cluster)
 		want    string
 	}{
-		"still published":         {usual, lists(both, "10.0.0.1", "10.0.0.2"), "the DNS records of shop.test still lead there"},
-		"withdrawn":               {usual, lists(both, "10.0.0.2"), "resolvers may remember its DNS record for shop.test, for up to 1m"},
+		"still published":         {usual, lists(both, "10.0.0.1", "10.0.0.2"), "the DNS records of shop.test still point to the node"},
+		"withdrawn":               {usual, lists(both, "10.0.0.2"), "DNS resolvers may still cache the node's address for shop.test, for up to 1m"},
 		"forgotten":               {usual, lists(map[string]string{"10.0.0.2": "id-n2"}, "10.0.0.2"), ""},
 		"nobody else":             {usual + `nodes = ["n1"]`, lists(both, "10.0.0.1"), ""},
-		"it has the address":      {plainHTTP + asksForIt, sets(state.Address{IP: floats, Node: "id-n1", Floating: &state.Floating{}}), "the floating address 10.0.0.50 still leads there"},
-		"the hook has yet to run": {plainHTTP + asksForIt, sets(state.Address{IP: floats, Node: "id-n2", Routed: "id-n1", Floating: &state.Floating{Hook: []string{"/h"}}}), "the floating address 10.0.0.50 still leads there"},
+		"it has the address":      {plainHTTP + asksForIt, sets(state.Address{IP: floats, Node: "id-n1", Floating: &state.Floating{}}), "the floating address 10.0.0.50 still points to the node"},
+		"the hook has yet to run": {plainHTTP + asksForIt, sets(state.Address{IP: floats, Node: "id-n2", Routed: "id-n1", Floating: &state.Floating{Hook: []string{"/h"}}}), "the floating address 10.0.0.50 still points to the node"},
 	} {
 		c := published(t, test.ingress)
 		all(test.happens, drains("n1"))(c)

@@ -7,12 +7,12 @@ import (
 
 func TestPlain(t *testing.T) {
 	for _, c := range []struct{ stored, want string }{
-		{"its state moves with it; node n2 is drained", "its data move with it; node n2 is drained"},
+		{"its state moves with it; node n2 is drained", "its data moves with it; node n2 is drained"},
 		{"node n1 is down: nothing heard for 3.5 s", "node n1 is down: no answer for 3.5 s"},
-		{"its state is on n1; its state is on n2; its state is on n3", "its data are on n1; its data are on n2; its data are on n3"},
+		{"its state is on n1; its state is on n2; its state is on n3", "the service's data is on n1; the service's data is on n2; the service's data is on n3"},
 		{"db on n1: run isonomia-work: exit status 1: migration $1.sql: syntax error", "db on n1: migration $1.sql: syntax error"},
 		{"its state goes on from snapshot 3, of 2026-12-31T20:44:30Z: what was written after that is on n1 only, which is down",
-			"it continues from snapshot 3, taken at 2026-12-31T20:44:30Z: newer data are only on n1, which is down"},
+			"the service continues from snapshot 3, taken at 2026-12-31T20:44:30Z: newer data is only on n1, which is down"},
 	} {
 		if got := Plain(c.stored); got != c.want {
 			t.Errorf("%q is shown as %q, want %q", c.stored, got, c.want)

@@ -224,7 +224,9 @@ func (s *Solver) fillOne(items []int) {
 	}
 	for _, i := range items {
 		if s.missing(i) > 0 && s.allowed(i, best) && s.fits(i, best) {
-			s.explain(i, best, fmt.Sprintf("this node can run the most of the linked services (%d instances)", most), func(int) string { return s.name(best) + " can run more of the linked services, or comes first in the list of nodes" })
+			s.explain(i, best, fmt.Sprintf("this node can run the most of the linked services (%d instances)", most), func(int) string {
+				return s.name(best) + " can run more of the linked services, or comes first in the list of nodes"
+			})
 			s.put(i, best)
 		}
 	}

@@ -260,7 +260,7 @@ func TestApartAndDomains(t *testing.T) {
 	for n := range p.Nodes {
 		why = append(why, s.Reason(0, n))
 	}
-	if got := strings.Join(why, "|"); !strings.Contains(got, "another instance of it is on t") || !strings.Contains(got, "with the same zone") {
+	if got := strings.Join(why, "|"); !strings.Contains(got, "another instance of the service is on t") || !strings.Contains(got, "with the same zone") {
 		t.Error(got)
 	}
 }
@@ -287,7 +287,7 @@ func TestSearchStates(t *testing.T) {
 	}
 	p = system(Optimal)
 	p.Minimize, p.Tries = MinLinks, 3
-	if got := p.solve().Notes(); len(got) != 1 || !strings.Contains(got[0], "at least 0 is needed") {
+	if got := p.solve().Notes(); len(got) != 1 || !strings.Contains(got[0], "the lower bound is 0") {
 		t.Errorf("%v", got)
 	}
 }
