@@ -170,7 +170,7 @@ func (n *Node) hostInJournal() string {
 func (n *Node) addressLoop(ctx context.Context) error {
 	o, wasMissing := n.address, false
 	if h := o.hosts(); h.listen != h.announce {
-		n.log.Info("the advertised address is on no interface, as behind 1:1 NAT", "advertised", h.announce, "services_listen_on", h.listen)
+		n.log.Info("the advertised address is not on any network interface, as is usual behind 1:1 NAT", "advertised", h.announce, "services_listen_on", h.listen)
 	}
 	for surveyed := time.Now(); ctx.Err() == nil; wait.For(ctx, addressEvery) {
 		o.save()
@@ -182,7 +182,7 @@ func (n *Node) addressLoop(ctx context.Context) error {
 				o.advertised = lookupHost(ctx, n.cfg.Advertise)
 			}
 			if err := o.survey(n.agent.AwaitsHost() && isAlone(n.fsm.State(), n.id.ID)); err != nil {
-				n.log.Warn("following the node's address", "err", err)
+				n.log.Warn("cannot apply a change of the node's address", "err", err)
 			}
 		}
 		switch now := o.hosts(); {
@@ -194,7 +194,7 @@ func (n *Node) addressLoop(ctx context.Context) error {
 			default:
 			}
 		case missing && !wasMissing:
-			n.tellAddress("the machine does not have its address %s: the node waits for it", now.listen)
+			n.tellAddress("the machine no longer has the node's address %s: the node waits until the address is back", now.listen)
 		case wasMissing && !missing:
 			n.tellAddress("the machine has its address %s again", now.listen)
 		}

@@ -38,7 +38,7 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressW
 	}
 	switch {
 	case err == nil && cfg.Bootstrap && len(t.Get().Init) == 0:
-		cfg.Log.Info("the data directory knows its cluster already; --bootstrap is not needed", "cluster", t.Get().ID[:8])
+		cfg.Log.Info("the data directory already belongs to a cluster; --bootstrap is not needed", "cluster", t.Get().ID[:8])
 		return t, nil
 	case err == nil && len(cfg.Join) > 0:
 		return t, t.Rejoin(cfg.Join, cfg.Token)
@@ -47,9 +47,9 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressW
 	case !errors.Is(err, trust.ErrNone):
 		return nil, err
 	case cfg.Bootstrap && len(cfg.Join) > 0:
-		return nil, errors.New("--bootstrap makes a new cluster and --join enters one: give one of them")
+		return nil, errors.New("--bootstrap creates a new cluster and --join joins an existing one: give only one of them")
 	case !cfg.Bootstrap && len(cfg.Join) == 0:
-		return nil, errors.New("the data directory is empty: make a new cluster with --bootstrap, or enter one with --join HOST:PORT and a token (isonomia token create on a member)")
+		return nil, errors.New("the data directory is empty: make a new cluster with --bootstrap, or join one with --join HOST:PORT and a token (isonomia token create on a member)")
 	}
 	if err := awaitFirstTrial(ctx, cfg); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressW
 func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
 	raw := make([]byte, 16+32)
 	if _, err := rand.Read(raw); err != nil {
-		return nil, fmt.Errorf("draw a cluster id: %w", err)
+		return nil, fmt.Errorf("generate a cluster id: %w", err)
 	}
 	cluster := hex.EncodeToString(raw[:16])
 	ca, sealed, err := trust.NewAuthority(cluster, map[string][]byte{id.ID: id.SealPub})
@@ -164,7 +164,7 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWa
 			if final := cmp.Or(refusal(err), ctx.Err()); final != nil {
 				return nil, final
 			}
-			cfg.Log.Warn("joining: will try again", "address", addr, "in", wait, "reason", err.Error(),
+			cfg.Log.Warn("cannot join the cluster yet; will try again", "address", addr, "in", wait, "reason", err.Error(),
 				"hint", cmp.Or(mesh.Hint(err), "See isonomia members and the agent's log on that node."))
 		}
 		select {
@@ -208,7 +208,7 @@ func refusal(err error) error {
 	case errors.As(err, &r) && !r.Retry:
 		return fmt.Errorf("not admitted: %s", r.Message)
 	case errors.Is(err, mesh.ErrWrongCluster):
-		return fmt.Errorf("not joined, and nothing was sent: %w; the token is of a cluster with another CA", err)
+		return fmt.Errorf("not joined, and nothing was sent: %w; the token belongs to a cluster with another CA", err)
 	}
 	return nil
 }
@@ -227,7 +227,7 @@ func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte)
 		return n.enrol(ctx, key, req)
 	}
 	if !key.Equal(ed25519.PublicKey(req.Node.Key)) {
-		return nil, &mesh.Refused{Code: "invalid", Message: "the request names another key than the connection's"}
+		return nil, &mesh.Refused{Code: "invalid", Message: "the key in the request differs from the key of the connection"}
 	}
 	ask := state.Admit{Token: req.Token, Secret: server.HashSecret(req.Secret), Node: req.Node, Now: time.Now().UTC(), Proof: req.Proof}
 	s, err := n.fsm.State(), error(nil)

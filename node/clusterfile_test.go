@@ -81,7 +81,7 @@ func TestDamagedClusterFile(t *testing.T) {
 		"half written":  {string(whole[:len(whole)/2]), "is damaged"},
 		"zeros":         {strings.Repeat("\x00", 4096), "is damaged"},
 		"another thing": {`[1, 2]`, "is damaged"},
-		"empty object":  {`{"version": 1}`, "is damaged: it names no cluster"},
+		"empty object":  {`{"version": 1}`, "is damaged: the cluster id or the node id is missing"},
 		"version":       {spoilt(func(f *trust.File) { f.Version = 2 }), "of version 2; this binary knows version 1"},
 		"no keys":       {spoilt(func(f *trust.File) { f.GossipKeys = nil }), "gossip keys"},
 		"short key":     {spoilt(func(f *trust.File) { f.GossipKeys = [][]byte{{1}} }), "gossip keys"},
@@ -125,7 +125,7 @@ func TestDirectoryOfAnotherCluster(t *testing.T) {
 		t.Error(err)
 	}
 	cfg.Token = ""
-	if _, err := enter(t.Context(), cfg, otherID, atLoopback()); err == nil || !strings.Contains(err.Error(), "put together from two") {
+	if _, err := enter(t.Context(), cfg, otherID, atLoopback()); err == nil || !strings.Contains(err.Error(), "mixes files from two nodes") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -189,7 +189,7 @@ func TestDataDirectoryInUse(t *testing.T) {
 	if err == nil {
 		t.Fatal("two agents in one directory")
 	}
-	contains(t, err.Error(), "data directory "+dir, "another agent uses it (pid ")
+	contains(t, err.Error(), "data directory "+dir, "another agent is using this data directory (pid ")
 	n.close()
 	n.undo = nil
 	if _, err := openBuilder(dir); err != nil {

@@ -181,10 +181,10 @@ func (c Config) complete() (Config, error) {
 	case c.CertLife != 0 && !c.Bootstrap:
 		return c, errors.New("--cert-life can be set only when the cluster is made, together with --bootstrap")
 	case c.CertLife != 0 && (c.CertLife < minCertLife || c.CertLife > maxCertLife):
-		return c, fmt.Errorf("certificates live from %v to %v, not %v (--cert-life)", minCertLife, maxCertLife, c.CertLife)
+		return c, fmt.Errorf("the lifetime of certificates must be from %v to %v, not %v (--cert-life)", minCertLife, maxCertLife, c.CertLife)
 	}
 	if c.BackWithin < 0 || c.BackWithin > access.MaxAway {
-		return c, fmt.Errorf("an agent can be away for at most %v, not %v (--back-within)", access.MaxAway, c.BackWithin)
+		return c, fmt.Errorf("an agent can announce an absence of at most %v, not %v (--back-within)", access.MaxAway, c.BackWithin)
 	}
 	for name := range c.Attributes {
 		if strings.TrimSpace(name) == "" {

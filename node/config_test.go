@@ -83,8 +83,8 @@ func TestCompleteConfig(t *testing.T) {
 		"upper case": {Config{Dir: "d", Name: "M1"}, `"M1"`},
 		"slash":      {Config{Dir: "d", Name: "a/b"}, `"a/b"`},
 		"hyphen":     {Config{Dir: "d", Name: "a-"}, `"a-"`},
-		"short life": {Config{Dir: "d", Bootstrap: true, CertLife: time.Second}, "certificates live from 10s"},
-		"long life":  {Config{Dir: "d", Bootstrap: true, CertLife: 1e6 * time.Hour}, "certificates live from 10s"},
+		"short life": {Config{Dir: "d", Bootstrap: true, CertLife: time.Second}, "the lifetime of certificates must be from 10s"},
+		"long life":  {Config{Dir: "d", Bootstrap: true, CertLife: 1e6 * time.Hour}, "the lifetime of certificates must be from 10s"},
 		"late life":  {Config{Dir: "d", CertLife: time.Hour}, "together with --bootstrap"},
 		"long":       {Config{Dir: "d", Name: strings.Repeat("a", 64)}, "at most 63"},
 	} {

@@ -78,7 +78,7 @@ func (c Config) public() doctor.Settings {
 // surveyor loads a member's keys as its agent would, but creates none.
 func (p paths) surveyor() (mesh.Surveyor, error) {
 	if why, _ := os.ReadFile(p.join(leftFile)); string(why) == wasRemoved {
-		return mesh.Surveyor{}, errors.New("this node was removed from its cluster: it needs an empty data directory and a token")
+		return mesh.Surveyor{}, errors.New("this node was removed from its cluster: to join again, it needs an empty data directory and a join token")
 	}
 	cluster, err := trust.Load(p.cluster())
 	if err != nil {

@@ -43,14 +43,14 @@ func (n *Node) end(told context.Context) {
 	}
 	switch {
 	case why != "":
-		n.log.Info("the services here are stopped", "why", why)
+		n.log.Info("the services on this node are stopped", "why", why)
 		if err := n.switchOff(); err != nil {
-			n.log.Warn("this node's end counts as its death, and its services start elsewhere only after a while", "err", err)
+			n.log.Warn("cannot announce this node's shutdown, so the cluster treats it as a failure, and starts its services elsewhere only after a delay", "err", err)
 		}
 	case told.Err() != nil && n.cfg.BackWithin > 0:
 		if err := n.goAway(); err != nil {
-			n.log.Warn("this agent's end counts as its node's death, and its services may move", "err", err)
-			n.emit(api.Event{Kind: "away", Message: "the agent of " + n.cfg.Name + " ends, which counts as the node's death: " + err.Error()})
+			n.log.Warn("cannot announce that this agent is stopping, so the cluster treats the node as failed, and may move its services", "err", err)
+			n.emit(api.Event{Kind: "away", Message: "the agent of " + n.cfg.Name + " is stopping, and the cluster will treat the node as failed: " + err.Error()})
 		}
 	}
 }

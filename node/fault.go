@@ -34,19 +34,19 @@ func (n *Node) faultLoop(ctx context.Context) error {
 	if errors.As(err, &diverged) {
 		fault = faultDiverged
 	}
-	n.log.Error("this node no longer applies the log; its services go on", "reason", err)
-	n.emit(api.Event{Kind: "fault", Message: "this node no longer applies the log, and its services go on: " + err.Error()})
+	n.log.Error("this node no longer applies the cluster's Raft log; its services keep running", "reason", err)
+	n.emit(api.Event{Kind: "fault", Message: "this node no longer applies the cluster's Raft log, but its services keep running: " + err.Error()})
 	tags := n.tags()
 	tags[faultTag] = fault
 	if terr := n.mesh.SetTags(tags); terr != nil {
-		n.log.Warn("telling the other nodes", "err", terr)
+		n.log.Warn("cannot notify the other nodes of this node's fault", "err", terr)
 	}
 	if diverged == nil || !diverged.Earlier {
 		return nil
 	}
 	for ctx.Err() == nil {
 		if n.fsm.Leader() != "" {
-			n.emit(api.Event{Kind: "anew", Message: "State had diverged: the raft directory is set aside, and this node begins anew with what the leader has"})
+			n.emit(api.Event{Kind: "anew", Message: "this node's copy of the cluster state had diverged: its raft directory is set aside, and the node starts again with the leader's state"})
 			if err := n.fsm.ResetLog(); err != nil {
 				return err
 			}
@@ -72,7 +72,7 @@ func faultOf(node state.Node, g mesh.Member) string {
 	case faultUpgrade:
 		return "node " + node.Name + " must be upgraded"
 	case faultDiverged:
-		return "its State differs from the others': restart its agent, and report this"
+		return "the node's copy of the cluster state differs from that of the other nodes: restart its agent, and report this"
 	}
 	return ""
 }

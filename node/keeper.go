@@ -18,7 +18,7 @@ func RunAcceptor(atOnce int, program []string) error { return acceptor.Run(atOnc
 // CheckKeeper returns an error unless this program can take over from a keeper whose handover file has that version.
 func CheckKeeper(version string) error {
 	if !keeper.Understands(version) {
-		return fmt.Errorf("this release cannot take over from a keeper whose handover file has version %s", version)
+		return fmt.Errorf("this release cannot take over from a running keeper process whose handover file has version %s", version)
 	}
 	return nil
 }
@@ -41,7 +41,7 @@ func (n *Node) openKeeper(ctx context.Context) error {
 		return err
 	}
 	if err := k.Retire(ctx); err != nil { // it has no processes, so nothing restarts
-		return fmt.Errorf("stop the old keeper: %w", err)
+		return fmt.Errorf("stop the old keeper process: %w", err)
 	}
 	return n.startKeeper(ctx)
 }

@@ -35,7 +35,7 @@ var (
 func (n *Node) mayStart() error {
 	why, err := os.ReadFile(n.dir.join(leftFile))
 	if string(why) == wasRemoved {
-		return &api.Error{Code: api.CodeConflict, Message: "this node was removed from its cluster, for ever", Hint: "To add this machine again, start it with an empty data directory and a token."}
+		return &api.Error{Code: api.CodeConflict, Message: "this node was removed from its cluster permanently", Hint: "To add this machine again, start it with an empty data directory and a token."}
 	}
 	if err == nil && !n.cfg.Rejoin {
 		return &api.Error{Code: api.CodeConflict, Message: "this node has left the cluster", Hint: "To add it again, start it with --rejoin."}
@@ -57,7 +57,7 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 	defer stop()
 	for ctx.Err() == nil {
 		if n.fsm.State().Nodes.At(n.id.ID).Left {
-			n.log.Info("this node has left the cluster: its services and its keeper end")
+			n.log.Info("this node has left the cluster: its services and its keeper process are being stopped")
 			wait.For(ctx, leavePause)
 			if err := durable.WriteFile(n.dir.join(leftFile), nil, 0o600); err != nil {
 				return err
@@ -65,7 +65,7 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 			return errLeft
 		}
 		if n.fsm.State().Removed.Has(n.id.ID) {
-			n.log.Error("this node was removed from the cluster: its services and its keeper end")
+			n.log.Error("this node was removed from the cluster: its services and its keeper process are being stopped")
 			if err := durable.WriteFile(n.dir.join(leftFile), []byte(wasRemoved), 0o600); err != nil {
 				return err
 			}

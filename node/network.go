@@ -29,7 +29,7 @@ func (n *Node) openNetwork(context.Context) error {
 
 func checkIngressAddress(text string) error {
 	if _, err := netip.ParseAddr(text); err != nil && text != "" {
-		return fmt.Errorf("%q is no IP address: give one of this machine, without a port (--ingress-address)", text)
+		return fmt.Errorf("%q is not an IP address: give an address of this machine, without a port (--ingress-address)", text)
 	}
 	return nil
 }

@@ -121,7 +121,7 @@ func Run(ctx context.Context, cfg Config) error {
 		if !errors.Is(err, errRestart) {
 			return err
 		}
-		cfg.Log.Info("the agent starts anew")
+		cfg.Log.Info("the agent is restarting")
 		cfg.Join, cfg.Token = nil, "" // they have been used
 	}
 }
@@ -208,7 +208,7 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	}
 	n.onClose(func() { _ = n.socket.Close() })
 	if _, err := os.Stat(n.dir.recoveryKey()); err == nil {
-		n.log.Warn("the recovery key, which opens the cluster's secrets when all managers are lost, is on this machine: keep it elsewhere, and delete it here", "file", n.dir.recoveryKey())
+		n.log.Warn("the recovery key, which decrypts the cluster's secrets when all managers are lost, is on this machine: keep it elsewhere, and delete it here", "file", n.dir.recoveryKey())
 	}
 	return nil
 }
@@ -364,7 +364,7 @@ func (n *Node) bootstrapRaft(ctx context.Context) error {
 	}
 	var part initPart
 	if err := cbor.Unmarshal(b, &part); err != nil {
-		return fmt.Errorf("cluster file %s: its init is damaged: %w", n.dir.cluster(), err)
+		return fmt.Errorf("cluster file %s: its initial cluster settings are damaged: %w", n.dir.cluster(), err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -459,7 +459,7 @@ func lockFile(path string) (unlock func(), err error) {
 	if err := flock(f); err != nil {
 		defer f.Close()
 		b, _ := os.ReadFile(path)
-		return nil, fmt.Errorf("another agent uses it (pid %s)", firstLine(b))
+		return nil, fmt.Errorf("another agent is using this data directory (pid %s)", firstLine(b))
 	}
 	_ = f.Truncate(0)
 	_, _ = fmt.Fprintf(f, "%d\n", os.Getpid())

@@ -19,9 +19,9 @@ func (n *Node) letIn(pub ed25519.PublicKey) error {
 	case !n.admits.Load():
 		return mesh.ErrBusy
 	case !n.known().Nodes.At(n.id.ID).Server:
-		return errors.New("only managers answer people")
+		return errors.New("only manager nodes accept connections from users")
 	case !n.known().People.Has(mesh.NodeID(pub)):
-		return errors.New("nobody has that key")
+		return errors.New("no user of the cluster has that key")
 	}
 	return nil
 }
@@ -33,7 +33,7 @@ func (n *Node) carryTo(pub ed25519.PublicKey) (managers []string, err error) {
 	}
 	s := n.known()
 	if !s.People.Has(mesh.NodeID(pub)) {
-		return nil, errors.New("nobody has that key")
+		return nil, errors.New("no user of the cluster has that key")
 	}
 	for id, node := range s.Nodes.All() {
 		if node.Server && s.IsMember(id) && !s.Nodes.At(n.id.ID).Server {

@@ -66,7 +66,7 @@ func Prepare(cfg Config) (does string, err error) {
 	facts := map[string]string{state.DataAttribute: cfg.Dir}
 	maps.Copy(facts, cfg.Attributes)
 	if err := access.Vet(&state.State{}, "", state.UpdateNode{Host: "localhost", Attributes: facts}); err != nil {
-		return "", fmt.Errorf("no cluster would admit this node: %w", err)
+		return "", fmt.Errorf("this node's settings would be refused by any cluster: %w", err)
 	}
 	return "joins the cluster of " + cfg.Join[0], dir.writeNextStart(nextStart{Join: cfg.Join, Token: cfg.Token})
 }

@@ -26,7 +26,7 @@ func tryContainer(ctx context.Context, cfg Config, patience time.Duration) (runt
 // awaitFirstTrial lets a new node enter with its runtime known: a deploy may follow at once.
 func awaitFirstTrial(ctx context.Context, cfg Config) error {
 	if _, err := tryContainer(ctx, cfg, trialPatience); errors.Is(err, context.DeadlineExceeded) {
-		cfg.Log.Info("trying whether containers run here")
+		cfg.Log.Info("testing whether this node can run containers")
 		_, _ = tryContainer(ctx, cfg, firstTrialPatience) // workingRuntime reports the result
 	}
 	return ctx.Err()

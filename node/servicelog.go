@@ -33,6 +33,6 @@ func (n *Node) setLogAllowance() {
 		err = keeper.SetAllowance(n.cfg.Dir, a)
 	}
 	if err != nil {
-		n.log.Warn("the logs of services keep their previous allowance", "err", err)
+		n.log.Warn("cannot change the size limit of service logs; the previous limit still applies", "err", err)
 	}
 }

@@ -38,7 +38,7 @@ func OnSocket(keeper func() int) func(context.Context, net.Conn) context.Context
 	return func(ctx context.Context, c net.Conn) context.Context {
 		conn, ok := c.(*net.UnixConn)
 		if !ok {
-			return context.WithValue(ctx, callerKey{}, caller{refused: "nobody knows who asks"})
+			return context.WithValue(ctx, callerKey{}, caller{refused: "the caller cannot be identified"})
 		}
 		return context.WithValue(ctx, callerKey{}, identify(conn, keeper()))
 	}
@@ -49,7 +49,7 @@ type known interface{ PeerID() string }
 
 // OfNode is a ConnContext that identifies the node at the other end of a connection.
 func OfNode(ctx context.Context, c net.Conn) context.Context {
-	by := caller{refused: "nobody knows which node asks"}
+	by := caller{refused: "the calling node cannot be identified"}
 	if k, ok := c.(known); ok {
 		by = caller{node: k.PeerID()}
 	}
@@ -59,7 +59,7 @@ func OfNode(ctx context.Context, c net.Conn) context.Context {
 // OfPerson returns a ConnContext that identifies the person at the other end. name returns the owner of a key.
 func OfPerson(name func(key string) string) func(context.Context, net.Conn) context.Context {
 	return func(ctx context.Context, c net.Conn) context.Context {
-		by := caller{refused: "nobody knows who asks"}
+		by := caller{refused: "the caller cannot be identified"}
 		if k, ok := c.(known); ok {
 			by = caller{person: k.PeerID(), name: name(k.PeerID()), from: c.RemoteAddr().String()}
 		}

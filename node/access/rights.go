@@ -66,7 +66,7 @@ func rightOf(by caller, s *state.State, self, leader string) (Right, string) {
 		if p.Role == state.RoleMetrics {
 			return Nothing, by.name + " is for metrics only"
 		}
-		return rightsOf[p.Role], fmt.Sprintf("%s is %s", by.name, cmp.Or(p.Role, "let in no more (the access was revoked)"))
+		return rightsOf[p.Role], fmt.Sprintf("%s is %s", by.name, cmp.Or(p.Role, "no longer authorised (the access was revoked)"))
 	default:
 		return See, n.Name + " is a worker"
 	}
@@ -235,7 +235,7 @@ func MayCompose(s *state.State, node, useless string) error {
 	if isManager(s, node) || s.IsMember(node) && useless != "" && s.Instances.At(useless).Node == node {
 		return nil
 	}
-	return &api.Error{Code: api.CodeDenied, Message: s.NodeName(node) + " is a worker, and decides nothing"}
+	return &api.Error{Code: api.CodeDenied, Message: s.NodeName(node) + " is a worker node, and cannot plan deployments"}
 }
 
 // OfManager returns an error unless a request comes from a manager.
@@ -243,7 +243,7 @@ func OfManager(ctx context.Context, s *state.State) error {
 	if isManager(s, Node(ctx)) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeDenied, Message: "only managers may ask for that"}
+	return &api.Error{Code: api.CodeDenied, Message: "only managers may make this request"}
 }
 
 // OfUser returns an error unless a request comes from a manager, or from a node with the service or one of its

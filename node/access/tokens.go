@@ -30,10 +30,10 @@ func CheckToken(s *state.State, node, id string, now time.Time) error {
 	case !now.Before(t.Expires):
 		return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: the API token %s expired at %s", t.Name, t.Expires.UTC().Format(time.RFC3339)), Hint: create}
 	case !s.IsMember(node) || s.Nodes.At(node).Left: // it would hear of no revocation
-		return &api.Error{Code: api.CodeDenied, Message: "refused: this node is no longer a member of the cluster", Hint: "Ask a manager."}
+		return &api.Error{Code: api.CodeDenied, Message: "refused: this node is no longer a member of the cluster", Hint: "Send the request to a manager node."}
 	case t.Role != state.RoleMetrics && !isManager(s, node):
-		return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is a worker, and takes only tokens with the role metrics", s.NodeName(node)),
-			Hint: "Ask a manager. The worker has seen this token, so replace it: isonomia api-token revoke " + t.Name}
+		return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is a worker, and accepts only tokens with the role metrics", s.NodeName(node)),
+			Hint: "Send the request to a manager node. The worker has seen this token, so replace it: isonomia api-token revoke " + t.Name}
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func Vet(s *state.State, from string, c state.Command) error {
 		return vetFacts(c.Host, c.Version, c.Attributes)
 	case state.GoAway:
 		if c.Within > MaxAway {
-			return fmt.Errorf("an agent can be away for at most %v", MaxAway)
+			return fmt.Errorf("an agent can announce an absence of at most %v", MaxAway)
 		}
 	case state.ReportEntrance:
 		return vetEntrance(c.Entrance)
@@ -81,10 +81,10 @@ var hostName = regexp.MustCompile(`^[\w:][\w.:%-]*$`) // a bound in the pattern 
 // taken for a secret's placeholder.
 func vetFacts(host, version string, attributes map[string]string) error {
 	if len(host) > 255 || !hostName.MatchString(host) {
-		return fmt.Errorf("%.80q is no host name and no IP address (--advertise)", host)
+		return fmt.Errorf("%.80q is not a host name or an IP address (--advertise)", host)
 	}
 	if listen, ok := attributes[state.AttrListen]; ok && !hostName.MatchString(listen) {
-		return fmt.Errorf("%.80q is no host name and no IP address (--bind)", listen)
+		return fmt.Errorf("%.80q is not a host name or an IP address (--bind)", listen)
 	}
 	odd := func(r rune) bool { return unicode.IsControl(r) || r == '{' || r == '}' }
 	size := len(version)
@@ -107,11 +107,11 @@ func vetFacts(host, version string, attributes map[string]string) error {
 // vetEntrance keeps a report that Apply would refuse out of the log, and control characters out of the problems.
 func vetEntrance(e state.Entrance) error {
 	if len(e.Obstacles) > state.MaxObstacles || e.HTTPPort < 0 || e.HTTPPort > math.MaxUint16 {
-		return fmt.Errorf("a report has a port and at most %d obstacles", state.MaxObstacles)
+		return fmt.Errorf("a report on a node's public ports must have a port, and at most %d problems", state.MaxObstacles)
 	}
 	for _, o := range e.Obstacles {
 		if len(o.Detail) > state.MaxObstacleDetail || strings.ContainsFunc(o.Detail, unicode.IsControl) {
-			return fmt.Errorf("the detail of an obstacle is one line of at most %d bytes", state.MaxObstacleDetail)
+			return fmt.Errorf("the description of a problem with a port must be one line of at most %d bytes", state.MaxObstacleDetail)
 		}
 	}
 	return nil
@@ -128,7 +128,7 @@ func vetStray(s *state.State, from string, c state.TakeSnapshot) error {
 		return fmt.Errorf("%s never had the data of %.80q", s.NodeName(from), component)
 	}
 	if snap, known := s.SnapshotByID(component, c.Snapshot.ID); known && !plan.Hosts(s, from, component) {
-		return fmt.Errorf("generation %d of %s has these data already", snap.Generation, snap.Service)
+		return fmt.Errorf("snapshot %d of %s already contains this data", snap.Generation, snap.Service)
 	}
 	return nil
 }

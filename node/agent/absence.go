@@ -36,7 +36,7 @@ func (a *Agent) comeBack(ctx context.Context) {
 			}
 		}
 		if err != nil {
-			a.cfg.Log.Info("saying that this node is back", "err", err)
+			a.cfg.Log.Info("cannot yet report to the cluster that this node is online again", "err", err)
 			wait.For(ctx, pause)
 		}
 	}
@@ -88,7 +88,7 @@ func (a *Agent) stopForGood(ctx context.Context, s *state.State, r state.Instanc
 	if err == nil {
 		return nil
 	}
-	a.cfg.Log.Warn("stopping for the end of this machine", "service", r.Service, "err", err)
+	a.cfg.Log.Warn("cannot stop a service before this machine shuts down", "service", r.Service, "err", err)
 	if m := a.modules.of(r.Spec.Type); m != nil && m.underKeeper {
 		return nil
 	}

@@ -36,7 +36,7 @@ func (a adoption) save(ctx context.Context, s *state.State, r state.Instance) er
 	}
 	d, err := a.dump(ctx, s, r, data.Running)
 	if err == nil && d.Live {
-		err = errors.New("it changed while it was copied")
+		err = errors.New("the data changed while it was being copied")
 	}
 	var snap state.Snapshot
 	if err == nil {
@@ -44,8 +44,8 @@ func (a adoption) save(ctx context.Context, s *state.State, r state.Instance) er
 		snap, _, err = a.catalogue.Add(ctx, d.Snapshot, true)
 	}
 	if err != nil {
-		return fmt.Errorf("%s was there before, and is left alone, because no snapshot of it could be taken: %w", what, err)
+		return fmt.Errorf("%s already existed, and is left unchanged, because no snapshot of it could be taken: %w", what, err)
 	}
-	a.cfg.emit("adopted", r.InstanceSpec, "%s was there before, and now belongs to the service; its earlier content is kept as snapshot %d", what, snap.Generation)
+	a.cfg.emit("adopted", r.InstanceSpec, "%s already existed, and now belongs to the service; its earlier content is kept as snapshot %d", what, snap.Generation)
 	return nil
 }

@@ -57,7 +57,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, g.Number, err)
+			return fmt.Errorf("snapshot of %s before deploying generation %d: %w", used.Service, g.Number, err)
 		}
 	}
 	return a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
@@ -73,7 +73,7 @@ func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.In
 		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
 		err := a.saveBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
 		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
-			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, generation, err)
+			return fmt.Errorf("snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
 		} else if err != nil { // if its data are migrated or moved, they are saved for that
 			a.warnOfNoSnapshot(s, r, used, err)
 		}
@@ -140,13 +140,13 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 	}
 	snap, ok := s.SnapshotByID(r.CustodyKey(), wanted)
 	if !ok {
-		return fmt.Errorf("the snapshot that %s returns to is not in the catalogue", r.Service)
+		return fmt.Errorf("the snapshot to restore for %s is not in the cluster's list of snapshots", r.Service)
 	}
 	if err := a.cfg.States.Reach(ctx, s, snap); err != nil {
 		return fmt.Errorf("fetch snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err := a.prepareLoad(ctx, s, r, snap); disk.IsFull(err) {
-		return fmt.Errorf("there is no room on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
+		return fmt.Errorf("there is not enough disk space on %s for snapshot %d of %s: %w", a.cfg.Name, snap.Generation, r.Service, err)
 	} else if err != nil {
 		return fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
@@ -167,7 +167,7 @@ func (a *Agent) awaitSecondHolder(ctx context.Context, r state.InstanceSpec, sou
 		return !kept || state.HeldByOther(s, snap, a.cfg.Node) || !slices.ContainsFunc(plan.TrustIn(parsed.Model, s).WantedHolders(snap), isOther)
 	}
 	if !wait.Retry(ctx, silently, every, isSafe) && ctx.Err() == nil {
-		a.cfg.emit(api.EventReplica, r, "its restore waits up to %v for another node to get the snapshot", warmPatience)
+		a.cfg.emit(api.EventReplica, r, "the restore waits up to %v for another node to get a copy of the snapshot", warmPatience)
 		wait.Retry(ctx, warmPatience, 10*every, isSafe)
 	}
 }
@@ -191,7 +191,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 	}
 	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
 		if err := a.warmBeforeStop(ctx, s, old, generation); err != nil {
-			a.cfg.Log.Info("no copy ahead of an upgrade", "service", r.Service, "err", err) // the pause is longer, or the stop takes no snapshot
+			a.cfg.Log.Info("cannot copy a service's data in advance of its update", "service", r.Service, "err", err) // the pause is longer, or the stop takes no snapshot
 		}
 		return nil
 	}
@@ -243,7 +243,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 		})
 	}
 	if olddata.IsDamage(err) && reconcile.IsRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
-		a.cfg.emit("state-failed", state.InstanceSpec{System: of.System, Service: of.Service, Node: a.cfg.Node}, "no snapshot ahead of generation %d: %v", of.Generation, err)
+		a.cfg.emit("state-failed", state.InstanceSpec{System: of.System, Service: of.Service, Node: a.cfg.Node}, "no snapshot could be taken before deploying generation %d: %v", of.Generation, err)
 		return nil
 	}
 	if err != nil || d.Snapshot.ID == "" {
@@ -265,7 +265,7 @@ func (i *instances) dumpActive(ctx context.Context, s *state.State, r state.Inst
 		i.wake()
 	}
 	if err == nil && d.Live {
-		err = errors.New("its state changed while it was copied")
+		err = errors.New("the service's data changed while it was being copied")
 	}
 	return d, err
 }

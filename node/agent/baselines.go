@@ -22,7 +22,7 @@ func (a *Agent) findBaseline(ctx context.Context, s *state.State, r state.Instan
 	}
 	if answer := a.visitPredecessor(ctx, s, r, v); answer.Reception != health.NotAsked {
 		if err := a.comparisons.kept.put(s, r, v, answer); err != nil {
-			a.cfg.Log.Warn("keeping the answer of the version before", "service", r.Service, "err", err)
+			a.cfg.Log.Warn("cannot save the previous version's HTTP response for comparison", "service", r.Service, "err", err)
 		}
 		return answer
 	}

@@ -72,7 +72,7 @@ func (a *Agent) warnOfNoSnapshot(s *state.State, r, store state.InstanceSpec, wh
 	if refusal, ok := errors.AsType[forecast.Refusal](why); ok {
 		reason = refusal.Reason
 	} else if disk.IsFull(why) {
-		reason = "it does not fit on the disk"
+		reason = "the snapshot does not fit on the disk"
 	}
 	reason = strings.ReplaceAll(reason, "; ", ", ") // a semicolon parts the warnings of an instance
 	text := plan.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))
@@ -89,7 +89,7 @@ func (a *Agent) withinAllowance(ctx context.Context, s *state.State, r state.Ins
 	allowed := plan.AllowanceBeforeUpdate(s, r.InstanceSpec)
 	err := a.checkBeforeCopy(ctx, s, r, allowed)
 	if limit := allowed.DelayLimit(); err == nil && limit > 0 {
-		tooLong := forecast.Refusal{Obstacle: budget.LongDelay, Reason: fmt.Sprintf("its copy was not finished within %v", limit)}
+		tooLong := forecast.Refusal{Obstacle: budget.LongDelay, Reason: fmt.Sprintf("copying the data did not finish within %v", limit)}
 		err = brokenOffAt(ctx, time.Now().Add(limit), tooLong, work)
 	} else if err == nil {
 		err = work(ctx)
@@ -117,7 +117,7 @@ func brokenOffAt(ctx context.Context, deadline time.Time, refusal forecast.Refus
 
 func pauseTooLong(limit time.Duration) forecast.Refusal {
 	return forecast.Refusal{Obstacle: budget.LongPause,
-		Reason: fmt.Sprintf("its latest changes could not be copied within %v, the longest time for which its programs may be paused", limit)}
+		Reason: fmt.Sprintf("the latest changes to the data could not be copied within %v, the longest time for which the services that use it may be paused", limit)}
 }
 
 // checkBeforeCopy refuses a snapshot of data in use before they are read. A required snapshot is not refused on so

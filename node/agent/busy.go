@@ -52,7 +52,7 @@ func (i *instances) loadOf(ctx context.Context, r state.Instance, series *timeou
 	series.unexcused = time.Now()
 	if time.Since(series.told) > busyEventPause {
 		series.told = time.Now()
-		i.cfg.emit("busy", r.InstanceSpec, "its health check timed out after %v, under load; it is not restarted while it serves", took.Round(100*time.Millisecond))
+		i.cfg.emit("busy", r.InstanceSpec, "the service's health check timed out after %v, under load; the service is not restarted while it still serves clients", took.Round(100*time.Millisecond))
 	}
 	return load
 }

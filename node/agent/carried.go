@@ -93,7 +93,7 @@ func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GC
 				len(req.Services) > 0 && !slices.Contains(req.Services, service) {
 				continue
 			}
-			c := api.CollectedState{Service: service, Container: container, Node: g.cfg.Name, Why: "it is not deployed, and " + server.Service + " no longer has it"}
+			c := api.CollectedState{Service: service, Container: container, Node: g.cfg.Name, Why: "the database is not deployed, and " + server.Service + " no longer has it"}
 			if !req.DryRun {
 				if err := g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}, ""); err != nil {
 					c.Error = err.Error()

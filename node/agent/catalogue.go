@@ -45,7 +45,7 @@ func (c Catalogue) add(ctx context.Context, snap state.Snapshot, foreign bool) (
 	}
 	got, ok := s.Snapshots.Get(res[0].Value)
 	if !ok {
-		return snap, false, &api.Error{Code: api.CodeConflict, Message: "the snapshot was dropped again at once"}
+		return snap, false, &api.Error{Code: api.CodeConflict, Message: "the snapshot was deleted immediately after it was recorded"}
 	}
 	return got, !before.Snapshots.Has(res[0].Value), nil
 }
@@ -73,7 +73,7 @@ func (c Catalogue) verifyHeld(ctx context.Context, event bool) error {
 		return nil
 	}
 	if event {
-		c.cfg.Emit(api.Event{Kind: "snapshots-missing", Message: fmt.Sprintf("%d snapshots are missing from this node's store", len(lost.Items))})
+		c.cfg.Emit(api.Event{Kind: "snapshots-missing", Message: fmt.Sprintf("%d snapshots are missing from this node's snapshot store", len(lost.Items))})
 	}
 	_, err = c.cfg.Replica.Propose(ctx, lost)
 	return err
@@ -83,7 +83,7 @@ func (c Catalogue) verifyHeld(ctx context.Context, event bool) error {
 func (c Catalogue) hold(ctx context.Context, snap state.Snapshot) {
 	held := state.HoldSnapshots{Node: c.cfg.Node, Items: []state.HeldSnapshot{{Key: snap.Key(), ID: snap.ID}}}
 	if _, err := c.cfg.Replica.Propose(ctx, held); err != nil {
-		c.cfg.Log.Warn("saying that a snapshot is here", "service", snap.Service, "generation", snap.Generation, "err", err)
+		c.cfg.Log.Warn("cannot report to the cluster that this node stores a snapshot", "service", snap.Service, "generation", snap.Generation, "err", err)
 	}
 }
 

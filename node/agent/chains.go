@@ -45,7 +45,7 @@ func (a *Agent) archiveAhead(ctx context.Context, s *state.State, r state.Instan
 		x.Why, x.Before = reconcile.WhyAhead(s, r.CustodyKey(), generation), generation
 	})
 	if err != nil {
-		a.cfg.emit("state-failed", r.InstanceSpec, "no snapshot ahead of generation %d: %v", generation, err)
+		a.cfg.emit("state-failed", r.InstanceSpec, "no snapshot could be taken before deploying generation %d: %v", generation, err)
 	}
 	return ctx.Err()
 }
@@ -55,7 +55,7 @@ func (a *Agent) archiveBeforeSwitchover(ctx context.Context, r state.Instance) {
 	ctx, cancel := context.WithTimeout(ctx, archivePatience)
 	defer cancel()
 	if _, err := a.schedule.archives.Snapshot(ctx, r, nil); err != nil {
-		a.cfg.Log.Warn("archiving before a switchover", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot archive the WAL before a switchover", "service", r.Service, "err", err)
 	}
 }
 

@@ -88,7 +88,7 @@ func (a *Agent) visitPredecessor(ctx context.Context, s *state.State, r state.In
 		answer, err = rpc.Ask(ctx, rpc.Visit, a.cfg.Peers, old.Node, q)
 	}
 	if err != nil && ctx.Err() == nil {
-		a.cfg.Log.Warn("visiting the version before", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot send a test request to the service's previous version", "service", r.Service, "err", err)
 	}
 	answer.Text = fmt.Sprintf("%.100s", answer.Text)
 	return answer

@@ -39,7 +39,7 @@ func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Ins
 		err = data.CheckConversion(ctx, from, to)
 	}
 	if err != nil {
-		return stays{fmt.Errorf("it cannot take the data of %s: %w", from.Spec.Service, err)}
+		return stays{fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)}
 	}
 	if savesSource(s, r, from) {
 		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // only to shorten saveSource
@@ -79,7 +79,7 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 	}
 	from, converts, err := i.conversionSource(s, r.InstanceSpec)
 	if !converts {
-		return cmp.Or(err, errors.New("its data have gone to another node"))
+		return cmp.Or(err, errors.New("the service's data has moved to another node"))
 	}
 	to, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
@@ -93,7 +93,7 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 		return err
 	}
 	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
-		return fmt.Errorf("take the data of %s: %w", from.Spec.Service, err)
+		return fmt.Errorf("take over the data of %s: %w", from.Spec.Service, err)
 	}
 	if savesSource(s, r, from) {
 		a.saveSource(ctx, s, from)
@@ -107,7 +107,7 @@ func (a *Agent) AsVolume(ctx context.Context, s *state.State, volume state.Insta
 	err := context.Canceled
 	a.withScratch(ctx, func() { d, err = a.instances.recoverIntoVolume(ctx, s, volume, from) })
 	if err != nil {
-		return from, fmt.Errorf("recover for %s what was saved with replicas (%s): %w", volume.Service, from.Why, err)
+		return from, fmt.Errorf("convert for volume %s a snapshot of the replicated PostgreSQL server (%s): %w", volume.Service, from.Why, err)
 	}
 	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // as in Extract
 	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
@@ -149,5 +149,5 @@ func (i *instances) serverFor(ctx context.Context, s *state.State, volume state.
 			return r, nil
 		}
 	}
-	return state.Instance{}, errors.New("no image of PostgreSQL has its data in that volume: deploy one first")
+	return state.Instance{}, errors.New("no PostgreSQL container keeps its data in that volume: deploy one first")
 }

@@ -189,7 +189,7 @@ func (c *nodeCut) meet(ctx context.Context, step rpc.CutStep) {
 	}
 	var err error
 	if c.moment, err = c.meeting(ctx, step, apart); err != nil {
-		c.agent.cfg.Log.Warn("going on without the other nodes of a cut", "service", c.request.Service, "err", err)
+		c.agent.cfg.Log.Warn("continuing a snapshot group without the other nodes that take part in it", "service", c.request.Service, "err", err)
 		c.isLate = true
 	}
 }
@@ -391,7 +391,7 @@ func (c *nodeCut) markMoment(ctx context.Context, archives []*cutStore) {
 	defer cancel()
 	for _, x := range archives {
 		if err := x.position.Mark(brief); err != nil {
-			c.agent.cfg.Log.Warn("recording the position of an archive", "service", x.instance.Service, "err", err)
+			c.agent.cfg.Log.Warn("cannot record the WAL archive's position for a snapshot group", "service", x.instance.Service, "err", err)
 			x.method = byOwnCut
 		}
 	}
@@ -488,6 +488,6 @@ func (c *nodeCut) takeAlone(ctx context.Context, s *state.State, x *cutStore) (T
 func (c *nodeCut) tellFailure(ctx context.Context, x *cutStore) {
 	gaveWay := errors.Is(x.err, activate.ErrBusy) || errors.As(x.err, new(ChangingError))
 	if x.err != nil && !gaveWay && !c.isCause(x) && ctx.Err() == nil {
-		c.agent.cfg.emit("state-failed", x.instance.InstanceSpec, "it is not part of the snapshot of %s: %v", c.request.Service, x.err)
+		c.agent.cfg.emit("state-failed", x.instance.InstanceSpec, "this service's data is not included in the snapshot of %s: %v", c.request.Service, x.err)
 	}
 }

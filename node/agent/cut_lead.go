@@ -125,7 +125,7 @@ func (a *Agent) askCut(ctx context.Context, s *state.State, node string, b *barr
 		answers, err = rpc.Ask(ctx, rpc.Cut, a.cfg.Peers, node, q)
 	}
 	if isRefusal := errors.As(err, new(*api.Error)); err != nil && !isRefusal {
-		a.cfg.Log.Info("no answer in a cut", "node", s.NodeName(node), "err", err)
+		a.cfg.Log.Info("a node did not respond to the request for a snapshot group", "node", s.NodeName(node), "err", err)
 		err = errors.New("that node does not answer")
 	}
 	all := cutOutcomes{}
@@ -160,7 +160,7 @@ func (a *Agent) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]rpc
 		return nil, err
 	}
 	if !plan.AdmitsCut(s, q.Lead, a.cfg.Node, plan.StoresOf(s, q.System, q.Service), q.Parts) {
-		return nil, &api.Error{Code: api.CodeDenied, Message: s.NodeName(q.Lead) + " may not ask for these snapshots"}
+		return nil, &api.Error{Code: api.CodeDenied, Message: s.NodeName(q.Lead) + " is not allowed to request these snapshots"}
 	}
 	if q.Every > 0 && s.Nodes.At(q.Lead).Server {
 		defer a.schedule.cover(q)()

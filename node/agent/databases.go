@@ -85,7 +85,7 @@ func (i *instances) flushDatabases(ctx context.Context, s *state.State, r state.
 		}
 		if err := process.SessionWith(db.in, db.Server, pid).Flush(ctx); err != nil {
 			flushed = false
-			i.cfg.emit("state-failed", db.spec, "it could not be made to save its data for a snapshot: %s", i.withoutSecrets(s, db.spec, err.Error()))
+			i.cfg.emit("state-failed", db.spec, "the database could not be made to write its data to disk before a snapshot: %s", i.withoutSecrets(s, db.spec, err.Error()))
 		}
 	}
 	return flushed

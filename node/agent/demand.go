@@ -131,11 +131,11 @@ func (a *Agent) lookAtUse(ctx context.Context, s *state.State, r state.Instance,
 func (a *Agent) wornBy(ctx context.Context, r state.Instance) string {
 	start, age := a.own.ageOf(r.Key)
 	if most := r.OnDemand.MaxAge; most > 0 && age > most {
-		return fmt.Sprintf("it has run for %v, longer than %v", age.Round(time.Second), most)
+		return fmt.Sprintf("the instance has run for %v, longer than its limit of %v", age.Round(time.Second), most)
 	}
 	if most := r.OnDemand.MaxMemory; most > 0 && start != "" {
 		if has, err := a.cfg.Keeper.Memory(ctx, start); err == nil && has > most {
-			return fmt.Sprintf("it has %d MiB of memory, more than %d", has>>20, most>>20)
+			return fmt.Sprintf("the instance uses %d MiB of memory, more than its limit of %d", has>>20, most>>20)
 		}
 	}
 	return ""
@@ -189,7 +189,7 @@ func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 		err = armer.Arm(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
 	}
 	if err != nil && ctx.Err() == nil {
-		a.cfg.Log.Info("an instance that sleeps starts only while there is an agent", "service", r.Service, "reason", err)
+		a.cfg.Log.Info("a sleeping instance can be started on demand only while the agent is running", "service", r.Service, "reason", err)
 		a.own.cannotArm(r.Key)
 	}
 }
@@ -210,7 +210,7 @@ func (a *Agent) freeStored(ctx context.Context, s *state.State) {
 		}
 		if a.own.reserve(r.Key, reconcile.StepSave) { // nobody starts or restores it meanwhile
 			if err := a.free(ctx, r, here); err != nil && ctx.Err() == nil {
-				a.cfg.Log.Warn("deleting the files of a service that sleeps", "service", r.Service, "err", err)
+				a.cfg.Log.Warn("cannot delete the files of a sleeping service", "service", r.Service, "err", err)
 			}
 			a.release(r.Key)
 			a.wake()
@@ -239,7 +239,7 @@ func (a *Agent) free(ctx context.Context, r state.Instance, here bool) error {
 	if err := m.Delete(ctx, a.instances.of(s, now.InstanceSpec, now.Claim)); err != nil {
 		return err
 	}
-	a.cfg.emit("stored", r.InstanceSpec, "the service sleeps, and its data are in snapshot %d: its files on this node are deleted", snap.Generation)
+	a.cfg.emit("stored", r.InstanceSpec, "the service is sleeping and its data is saved in snapshot %d, so its files on this node are deleted", snap.Generation)
 	return nil
 }
 

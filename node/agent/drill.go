@@ -32,7 +32,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-const comparedAsStream = "there was no room for a second copy, so the files were only read, and compared with their hashes"
+const comparedAsStream = "there was not enough disk space for a second copy, so the files were only read, and compared with their hashes"
 
 // A drill is a verification that begins at a remote and ends with a running service. This is its part outside the sandbox:
 // it fills a new data directory's store, and runs the scratch servers. drill_inside.go has the rest.
@@ -56,7 +56,7 @@ type drillRun struct {
 
 // Drill carries out the leader's order.
 func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, tell func(drill.Message)) drill.Report {
-	ctx, cancel := context.WithTimeoutCause(runner.InBackground(ctx), o.Timeout, fmt.Errorf("it was not done within %v", o.Timeout))
+	ctx, cancel := context.WithTimeoutCause(runner.InBackground(ctx), o.Timeout, fmt.Errorf("the restore drill did not finish within %v", o.Timeout))
 	defer cancel()
 	d := &drillRun{instances: a.instances, send: tell,
 		input: drillInput{Order: o, Allowed: a.cfg.Allowed, Dir: cmp.Or(o.Subject().Places[0].DataDir, a.cfg.Dir), StandIns: map[string]map[string]string{}}}
@@ -64,7 +64,7 @@ func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, te
 		return d.offer(ctx)
 	}
 	d.tell(drill.Message{Stage: drill.Preparing, What: "a scratch instance"})
-	err := activate.Untried(errors.New("the node was busy with a verification"))
+	err := activate.Untried(errors.New("the node was busy verifying a snapshot"))
 	a.withScratch(ctx, func() { err = d.runAsChore(ctx, health.DrillWork, from) })
 	d.report.Verdict, d.report.Reason = judgeDrill(err)
 	if d.report.NoRoom = disk.IsFull(err); o.AsStream && err == nil {

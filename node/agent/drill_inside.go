@@ -186,7 +186,7 @@ func (c *scratchSite) open(ctx context.Context) (err error) {
 	}
 	c.state = c.asState()
 	damaged := func(context.Context, string, snapshotstore.FetchOptions) error {
-		return activate.Untried(errors.New("this node's disk has damaged the scratch store"))
+		return activate.Untried(errors.New("this node's disk has corrupted the drill's temporary copy of the backup"))
 	}
 	c.agent = New(Config{Dir: c.Dir, Packages: filepath.Join(c.Dir, "packages"), Node: drillNode, Allowed: c.Allowed, Keeper: k, Log: log, Emit: func(api.Event) {},
 		Secrets: secrets, Replica: fixedReplica{state: c.state}, States: data.New(data.Config{Node: drillNode, Objects: c.store, Fetch: damaged, Log: log})})

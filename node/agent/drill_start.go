@@ -109,7 +109,7 @@ func (c *scratchSite) load(ctx context.Context, m *siteMember) error {
 	}
 	err := c.restore(ctx, m.Member)
 	if err != nil {
-		err = fmt.Errorf("snapshot %d of %s does not load: %w", m.Snapshot.Generation, m.Spec.Service, err)
+		err = fmt.Errorf("snapshot %d of %s cannot be loaded: %w", m.Snapshot.Generation, m.Spec.Service, err)
 	} else if m.Carried && m.IsTested() {
 		err = c.measureCarried(ctx, m.Member)
 	}

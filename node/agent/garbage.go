@@ -86,14 +86,14 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			damaged := damagedOf(ctx, mod, in)
 			c.Damaged = damaged != ""
 			if !req.Planned.Allows(c) {
-				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: "the question did not name them"})
+				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: "this data was not listed in the confirmation prompt"})
 				continue
 			}
 			if damaged != "" {
 				c.Why += "; with damaged data: " + damaged
 			}
 			if damaged != "" && !last && !req.Strays {
-				c.Error = "no snapshot has its damaged data: isonomia gc --strays deletes them"
+				c.Error = "the damaged data is not in any snapshot: isonomia gc --strays deletes it"
 			} else if !req.DryRun {
 				if err := g.deleteState(ctx, g.instances.targetIn(mod, r, in), damaged != "" && req.Strays); err != nil {
 					c.Error = err.Error()
@@ -145,7 +145,7 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 			if left == "" && err == nil {
 				continue
 			}
-			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: "a restore replaced it: " + left}
+			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: "a restore replaced this data: " + left}
 			if err == nil && !req.DryRun {
 				err = mod.Tidy(ctx, in)
 				c.Deleted = err == nil
@@ -176,7 +176,7 @@ func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activ
 	if !ok || damaged == "" {
 		return nil
 	}
-	c := api.CollectedState{Service: in.Service, Container: in.Container, Node: g.cfg.Name, Why: "it was damaged, and a restore replaced it: " + damaged, Damaged: true}
+	c := api.CollectedState{Service: in.Service, Container: in.Container, Node: g.cfg.Name, Why: "the data was damaged, and a restore replaced it: " + damaged, Damaged: true}
 	if !req.Planned.Allows(c) {
 		return nil
 	}
@@ -214,7 +214,7 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 			continue
 		}
 		for _, left := range statedir.LeftoversOf(dir) {
-			out = append(out, g.removePath(req, left, service, "a restore replaced it, and could not delete it"))
+			out = append(out, g.removePath(req, left, service, "a restore replaced this data, and could not delete it"))
 		}
 	}
 	return out
@@ -248,7 +248,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	}
 	why, last := reconcile.GarbageCopy(s, t.Spec)
 	if why == "" {
-		return errors.New("it is wanted again")
+		return errors.New("the data is needed again, so it was not deleted")
 	}
 	if reason := reconcile.WhyKept(s, t.Spec, g.prober(ctx)); reason != "" {
 		return errors.New(reason)
@@ -258,7 +258,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 		if _, err := os.Lstat(g.instances.dir.state(t.Spec.System, host)); ok && !last && errors.Is(err, fs.ErrNotExist) {
 			return marks.Forget(t.Instance) // it went with the server's files
 		}
-		return fmt.Errorf("it is in the server that service %s provided, which does not run here: deploy that service again first, or delete all data of the server: %s",
+		return fmt.Errorf("the data is in the server of service %s, which is not running on this node: deploy that service again first, or delete all data of the server: %s",
 			host, g.instances.dir.state(t.Spec.System, host))
 	}
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it may not be stopped

@@ -83,7 +83,7 @@ func (o *own) tellAbsent(s *state.State, out map[string]Observation) {
 	}
 	for inst, step := range o.running {
 		if _, seen := out[inst]; !seen && step.kind == reconcile.StepRepair && s.Instances.At(inst).Phase == state.Active {
-			out[inst] = Observation{Health: "degraded", Trouble: "the service is gone or does not answer, and is being started again"}
+			out[inst] = Observation{Health: "degraded", Trouble: "the service has exited or does not answer, and is being started again"}
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (o *own) tellUnmet(s *state.State, out map[string]Observation) {
 			continue
 		}
 		if ob := out[inst]; ob.Trouble == "" && !ob.Done {
-			ob.Health, ob.Trouble = "degraded", "it has yet to start"
+			ob.Health, ob.Trouble = "degraded", "the service has not started yet"
 			out[inst] = ob
 		}
 	}

@@ -227,7 +227,7 @@ func (o *own) excuse(inst string, now time.Time) {
 }
 
 // silence is the reason shown for an instance that has stopped sending WATCHDOG=1.
-const silence = "it has stopped sending its keep-alive message (WATCHDOG=1)"
+const silence = "the service has stopped sending its keep-alive message (WATCHDOG=1)"
 
 // hangs marks an instance as unhealthy if its watchdog has expired. It gets no further delay. o.mu is held.
 func (o *own) hangs(s *state.State, p activate.Running) {
@@ -357,7 +357,7 @@ func (a *Agent) revive(ctx context.Context, r state.Instance, why string) {
 	}
 	a.own.revive(r.InstanceSpec, err)
 	if err != nil {
-		a.cfg.Log.Warn("restarting what is not well", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot restart an unhealthy service", "service", r.Service, "err", err)
 		a.wakeLater(refusedPause)
 		return
 	}

@@ -201,7 +201,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	}
 	dir := i.dir.stateOf(r.InstanceSpec)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("its state should be in %s, which is gone; if its disk is not mounted, mount it; else isonomia restore %s brings the newest snapshot back",
+		return fmt.Errorf("its state should be in %s, which is gone; if its disk is not mounted, mount it; otherwise isonomia restore %s restores the newest snapshot",
 			dir, r.Service)
 	}
 	m, err := i.modules.get(r.Spec.Type)
@@ -211,7 +211,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	if files, ok := m.Module.(activate.FileState); ok {
 		missing, err := files.Missing(i.of(s, r.InstanceSpec, r.Claim))
 		if err == nil && missing != "" {
-			err = fmt.Errorf("its data are gone: there is no %s; isonomia restore %s brings the newest snapshot back", missing, r.Service)
+			err = fmt.Errorf("the service's data is gone: %s does not exist; isonomia restore %s restores the newest snapshot", missing, r.Service)
 		}
 		return err
 	}
@@ -286,7 +286,7 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 func (i *instances) stopInPlace(ctx context.Context, in activate.Instance) error {
 	err := i.stop(ctx, in)
 	if used := new(statedir.InUseError); errors.As(err, &used) {
-		i.cfg.Log.Warn("a state is used by somebody else", "service", in.Service, "err", used)
+		i.cfg.Log.Warn("another process is using a service's data", "service", in.Service, "err", used)
 		in.Stays = true
 		err = i.stop(ctx, in)
 	}
@@ -321,7 +321,7 @@ func (i *instances) sweep(ctx context.Context) {
 	dirs, _ := filepath.Glob(i.dir.run("*/*")) // an instance's key begins with its node's id
 	for _, dir := range dirs {
 		if !running[dir] {
-			warn("removing a run directory", os.RemoveAll(dir))
+			warn("cannot remove an instance's runtime directory", os.RemoveAll(dir))
 		}
 	}
 }
@@ -374,10 +374,10 @@ func (i *instances) dumpFinal(ctx context.Context, s *state.State, r state.Insta
 	}
 	d, sendErr := i.dumpTo(ctx, s, r, to)
 	if sendErr != nil {
-		return d, fmt.Errorf("the disk of %s is full: make room on it (%w); nor can the state be sent to %s as it is: %w", i.cfg.Name, err, s.NodeName(to), sendErr)
+		return d, fmt.Errorf("the disk of %s is full: free some space on it (%w); sending the data directly to %s failed too: %w", i.cfg.Name, err, s.NodeName(to), sendErr)
 	}
 	i.sentAway.Store(true)
-	i.cfg.emit("sent", r.InstanceSpec, "its data, straight to %s: the disk of %s is full", s.NodeName(to), i.cfg.Name)
+	i.cfg.emit("sent", r.InstanceSpec, "the service's data was sent directly to %s, because the disk of %s is full", s.NodeName(to), i.cfg.Name)
 	return d, nil
 }
 
@@ -454,7 +454,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		l, err = i.load(ctx, s, r, snap)
 	}
 	if err != nil && (l.Replaced || stage.InPlace()) {
-		return fmt.Errorf("finish restoring generation %d of %s: %w", snap.Generation, r.Service, err)
+		return fmt.Errorf("finish restoring snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err != nil { // the previous data are better than none
 		i.cfg.emit("restore-failed", r.InstanceSpec, "snapshot %d: an interrupted restore cannot be finished, so the service keeps its previous data: %v", snap.Generation, err)
@@ -491,7 +491,7 @@ func (i *instances) lastWords(ctx context.Context, in activate.Instance) string 
 	}
 	lines, err := teller.Output(ctx, in)
 	if err != nil {
-		i.cfg.Log.Warn("reading the last output", "service", in.Service, "err", err)
+		i.cfg.Log.Warn("cannot read a service's last lines of output", "service", in.Service, "err", err)
 	}
 	return strings.Join(lines, "\n")
 }

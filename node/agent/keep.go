@@ -54,7 +54,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 			settled, warned = s.Index, ""
 		case err != nil && ctx.Err() == nil && err.Error() != warned:
 			warned = err.Error()
-			a.cfg.Log.Warn("holding copies of snapshots", "err", err)
+			a.cfg.Log.Warn("cannot store this node's copies of snapshots", "err", err)
 		}
 	}
 }

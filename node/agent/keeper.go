@@ -45,7 +45,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		}
 		a.lease.set(0) // the next one knows of none
 		if !a.replacingKeeper.Load() {
-			a.cfg.Log.Warn("the keeper is gone; starting another", "err", err)
+			a.cfg.Log.Warn("the keeper process, which supervises services, has exited; starting a new one", "err", err)
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died (the process that supervises this node's services), and the services with it; starting them again"})
 		}
 		if err := a.cfg.StartKeeper(ctx); err != nil {
@@ -66,14 +66,14 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		case err == nil:
 			a.addresses.keeperRenewed()
 			a.wake()
-			a.cfg.Log.Info("the keeper runs this release now")
-			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper runs this release now; its services went on"})
+			a.cfg.Log.Info("the keeper process, which supervises services, now runs this release")
+			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper process, which supervises services, now runs this release; the services kept running"})
 			return
 		case errors.Is(err, keeper.ErrUnknownOp):
-			a.cfg.Log.Warn("the keeper is of a release that cannot be replaced in place: run isonomia upgrade-keeper")
+			a.cfg.Log.Warn("the keeper process runs an old release that cannot be replaced in place: run isonomia upgrade-keeper")
 			return
 		case ctx.Err() == nil:
-			a.cfg.Log.Info("the keeper stays as it is for now", "reason", err)
+			a.cfg.Log.Info("the keeper process is not upgraded yet", "reason", err)
 		}
 		wait.For(ctx, pause)
 	}

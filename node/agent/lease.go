@@ -104,7 +104,7 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	defer cancel()
 	until, self := a.host.boottime()+reconcile.LeaseTTL, a.cfg.Replica.State().Nodes.At(a.cfg.Node)
 	if self.Down { // the leader may have it up again, but this State does not tell yet what was taken over
-		return errors.New("it is marked down")
+		return errors.New("the cluster has marked the node as down")
 	}
 	if err := a.cfg.AskLease(ctx, self.Epoch); err != nil {
 		return err
@@ -195,7 +195,7 @@ func (a *Agent) watchLapses(ctx context.Context) {
 			}
 			meantToRun := phase == state.Active || phase == state.Starting || phase == state.Lost // one that was stopped has given up its lease
 			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() && meantToRun {
-				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
+				a.cfg.emit("lease", *r, "the service's lease has expired: the service cannot run on this node until the cluster's leader grants a new lease")
 			}
 			due := a.instances.othersWrite(*r) && r.Carrier == ""
 			if reconcile.FailsOver(s, *r) {
@@ -214,14 +214,14 @@ func (a *Agent) stopUnleased(ctx context.Context, s *state.State, r state.Instan
 	defer a.wake()
 	defer a.release(r.Key)
 	if r.IsMirror() {
-		if err := a.Replication.Abandon(ctx, r.System, "its lease is over"); err != nil {
-			a.cfg.Log.Warn("closing a mirror for lack of a lease", "system", r.System, "err", err)
+		if err := a.Replication.Abandon(ctx, r.System, "the node's lease has expired"); err != nil {
+			a.cfg.Log.Warn("cannot close a mirrored disk whose lease has expired", "system", r.System, "err", err)
 			wait.For(ctx, stopRetry)
 			return
 		}
 	}
 	if err := a.instances.stop(ctx, unwanted(a.instances.of(s, r, s.Instances.At(r.Key).Claim))); err != nil {
-		a.cfg.Log.Warn("stopping for lack of a lease", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot stop a service whose lease has expired", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
 		return
 	}

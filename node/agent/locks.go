@@ -132,7 +132,7 @@ func (l *UpgradeLocks) lock(ctx context.Context, s *state.State, old state.Insta
 	if ctx.Err() == nil && !errors.Is(err, errLate) { // a lock that was cut off may be half done
 		l.forget(old.Key)
 	}
-	return &api.Error{Code: api.CodeConflict, Message: "it may not be replaced now: " + err.Error()}
+	return &api.Error{Code: api.CodeConflict, Message: "the service may not be replaced now: " + err.Error()}
 }
 
 // awaitRun waits for the process of a job to end. The agent loop ends one that takes longer than its model allows.
@@ -263,7 +263,7 @@ func (l *UpgradeLocks) unlock(ctx context.Context, s *state.State, key string, r
 			err = l.command(ctx, r, r.Update.Unlock, state.DefaultLockFor)
 		}
 		if err != nil {
-			l.instances.cfg.emit("unlock", r.InstanceSpec, "it could not be unlocked: %v", err)
+			l.instances.cfg.emit("unlock", r.InstanceSpec, "the service could not be unlocked: %v", err)
 		}
 	}()
 }

@@ -62,7 +62,7 @@ func (i *instances) loginsTo(s *state.State, r state.InstanceSpec) (map[string][
 func (l *Logins) settle(ctx context.Context, s *state.State) {
 	for r := range l.active(s) {
 		if err := l.set(ctx, s, r); err != nil && ctx.Err() == nil {
-			l.cfg.Log.Warn("logins to a database", "service", r.Service, "err", err) // it is tried again
+			l.cfg.Log.Warn("cannot update the logins to a database", "service", r.Service, "err", err) // it is tried again
 		}
 	}
 }

@@ -75,7 +75,7 @@ func (a *Agent) killMirrored(ctx context.Context, system string) {
 	starts = append(starts, a.startsOfWriters(stores, nil)...)
 	for _, start := range starts {
 		if err := a.cfg.Keeper.Stop(ctx, start, 0); err != nil {
-			a.cfg.Log.Info("killing a program on a mirror", "start", start, "err", err)
+			a.cfg.Log.Info("cannot kill a process that uses a mirrored disk", "start", start, "err", err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, killPatience)

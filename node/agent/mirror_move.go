@@ -37,7 +37,7 @@ func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Insta
 		g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
 		isAsked := g.Kind == state.KindDeploy || g.Kind == state.KindRollback // a repair goes on with one copy
 		if why := plan.NoRoomForPartner(parsed.Model, s, r.System, budget.MirrorSizeWith(bytes, s.PolicyOf(state.MirrorKey(r.System)).MirrorFree)); isAsked && why != "" {
-			return stays{fmt.Errorf("no second node has room for the mirror (%s): see isonomia df", why)}
+			return stays{fmt.Errorf("no second node has enough disk space for the mirror (%s): see isonomia df", why)}
 		}
 	}
 	err := a.Replication.PrepareMirror(ctx, r.System, bytes)

@@ -34,7 +34,7 @@ func (i *instances) forgetMirrored(system string) {
 	}
 }
 
-var errOutOfReach = errors.New("its mirror holds all writes, or is not mounted; see isonomia status")
+var errOutOfReach = errors.New("the service's mirrored disk is blocking all writes, or is not mounted; see isonomia status")
 
 // isOutOfReach reports whether r's state lies on a mirror that is not mounted here, or whose writes are held.
 func (i *instances) isOutOfReach(r state.InstanceSpec) bool {

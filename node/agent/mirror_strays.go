@@ -61,7 +61,7 @@ func (g *Garbage) damagedMirrors(req api.GCRequest) (out []api.CollectedState) {
 	}
 	images, _ := filepath.Glob(filepath.Join(g.instances.dir.damagedMirrors(req.System), "*.img")) // names of systems have no pattern in them
 	for _, image := range images {
-		out = append(out, g.removePath(req, image, state.MirrorService, image+" is a former copy of the mirror that does not mount"))
+		out = append(out, g.removePath(req, image, state.MirrorService, image+" is an old copy of the mirrored disk that cannot be mounted"))
 	}
 	return out
 }

@@ -41,7 +41,7 @@ const (
 )
 
 // errPolling is the answer while it is not known yet what there is.
-var errPolling = errors.New("its servers are being asked")
+var errPolling = errors.New("the module's servers are still being queried")
 
 // module runs the instances of one type, and keeps what was seen of them last.
 type module struct {
@@ -163,7 +163,7 @@ func (all modules) stateful(typ string) (activate.Stateful, error) {
 	}
 	s, ok := m.Module.(activate.Stateful)
 	if !ok {
-		return nil, fmt.Errorf("type %q: its services have no state that could be saved", typ)
+		return nil, fmt.Errorf("type %q: services of this type have no data that could be saved", typ)
 	}
 	return s, nil
 }

@@ -109,7 +109,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	s := a.cfg.Replica.State()
 	r, ok := reconcile.ActiveOn(s, a.cfg.Node, of[0], of[1], of[2])
 	if !ok {
-		return nil, fmt.Errorf("%s is not active here", of[1])
+		return nil, fmt.Errorf("%s is not active on this node", of[1])
 	}
 	d, err := a.instances.dump(ctx, s, r, data.Running)
 	if err == nil && d.Live && d.Snapshot.Remote != "" {
@@ -173,7 +173,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		if len(d.Left) > 0 && state.MustMove(s, r.InstanceSpec) {
 			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "it moves without %.500s", strings.Join(d.Left, ", "))
 		}
-		a.cfg.emit("saved", r.InstanceSpec, "a snapshot of %d bytes in %d files, which added %d bytes to the store, in %v",
+		a.cfg.emit("saved", r.InstanceSpec, "a snapshot of %d bytes in %d files, which added %d bytes to the snapshot store, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
 	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
@@ -219,7 +219,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	c := s.Custody.At(r.CustodyKey())
 	snap, ok := s.SnapshotByID(r.CustodyKey(), c.Snapshot)
 	if !ok {
-		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the catalogue", c.Snapshot))
+		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the cluster's list of snapshots", c.Snapshot))
 		return
 	}
 	err := a.instances.stopPatiently(ctx, s, r)

@@ -98,8 +98,8 @@ func (a *Agent) awaitQuorum(ctx context.Context, first func(context.Context)) {
 		}
 		if reading.Err() == nil && a.quorum.set(offline) {
 			a.wake()
-			a.cfg.Log.Warn("no quorum is reached: services go on as they are", "index", a.cfg.Replica.State().Index)
-			a.cfg.Emit(api.Event{Kind: "offline", Message: "no quorum is reached: this node keeps its services running, except those whose lease ends"})
+			a.cfg.Log.Warn("this node cannot reach a quorum of the cluster; its services keep running unchanged", "index", a.cfg.Replica.State().Index)
+			a.cfg.Emit(api.Event{Kind: "offline", Message: "no quorum is reachable: this node keeps its services running, except those whose lease expires"})
 		}
 	})
 	for ctx.Err() == nil && !a.catchUp(ctx) {
@@ -142,7 +142,7 @@ func (a *Agent) markRevoked(s *state.State, permits reconcile.Permits) {
 		}
 	}
 	if err := a.terms.permits.mark(keys, s.Index); err != nil {
-		a.cfg.Log.Error("marking states that were taken over", "services", keys, "err", err)
+		a.cfg.Log.Error("cannot mark local data as outdated after another node took over its services", "services", keys, "err", err)
 	}
 }
 

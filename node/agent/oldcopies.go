@@ -113,7 +113,7 @@ func (a *Agent) saveOldCopyAhead(ctx context.Context, s *state.State, r state.In
 	case disk.IsFull(err) || isStrayLimit(err):
 		return stays{a.oldCopyError(err)}
 	default:
-		a.cfg.Log.Info("an old copy is not saved ahead", "service", r.Service, "err", err)
+		a.cfg.Log.Info("cannot save a service's old data in advance", "service", r.Service, "err", err)
 	}
 	return nil
 }
@@ -131,13 +131,13 @@ func isStrayLimit(err error) bool {
 }
 
 func (a *Agent) oldCopyError(err error) error {
-	return fmt.Errorf("the old copy on %s may have writes that nothing else has, and cannot be saved: %w", a.cfg.Name, err)
+	return fmt.Errorf("the old copy of the data on %s may contain writes that exist nowhere else, and cannot be saved: %w", a.cfg.Name, err)
 }
 
 // putReceipt may fail, as on a full disk. The copy is then dumped once more before it is replaced.
 func (a *Agent) putReceipt(r state.Instance, x reconcile.Receipt) {
 	if err := a.instances.stage(r.InstanceSpec).PutReceipt(x); err != nil {
-		a.cfg.Log.Info("no receipt for an old copy", "service", r.Service, "err", err)
+		a.cfg.Log.Info("cannot record that a service's old data was saved", "service", r.Service, "err", err)
 	}
 }
 
@@ -162,7 +162,7 @@ func isEmptyMember(t data.Target) bool {
 func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth, why string) error {
 	d, err := g.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
 	if err != nil {
-		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)
+		return fmt.Errorf("take a snapshot of old data that may exist only on this node: %w", err)
 	}
 	d.Snapshot.Worth = worth
 	return g.addStray(ctx, s, t, d, why)
@@ -182,9 +182,9 @@ func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d
 	}
 	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
 	if err != nil {
-		return fmt.Errorf("keep a snapshot of what only this copy has: %w", err)
+		return fmt.Errorf("keep a snapshot of old data that exists only on this node: %w", err)
 	}
-	g.cfg.emit("stray", t.Spec, "its copy here had data that are in no snapshot: they are kept as snapshot %d", snap.Generation)
+	g.cfg.emit("stray", t.Spec, "the service's old copy on this node contained data that was in no snapshot: that data is kept as snapshot %d", snap.Generation)
 	return g.settleLossBy(ctx, s, t, snap.ID)
 }
 

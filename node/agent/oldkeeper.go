@@ -24,7 +24,7 @@ const (
 // loop repairs whatever an interruption leaves stopped.
 func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error) {
 	if !a.replacingKeeper.CompareAndSwap(false, true) {
-		return false, &api.Error{Code: api.CodeConflict, Message: "the keeper of " + a.cfg.Name + " is being replaced already", Hint: "See isonomia status."}
+		return false, &api.Error{Code: api.CodeConflict, Message: "the keeper of " + a.cfg.Name + " is already being replaced", Hint: "See isonomia status."}
 	}
 	defer a.replacingKeeper.Store(false)
 	if old, err := a.cfg.Keeper.Old(ctx); !old {
@@ -53,7 +53,7 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 		a.releaseAll(held)
 		return false, err
 	}
-	a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper was replaced, by request; its services start again"})
+	a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper process was replaced at a user's request; the node's services are starting again"})
 	for _, wave := range slices.Backward(waves) {
 		a.releaseAll(wave)
 		if err == nil {
@@ -98,7 +98,7 @@ func (a *Agent) restartKeeper(ctx context.Context) error {
 		return fmt.Errorf("stop the keeper of %s: %w", a.cfg.Name, err)
 	}
 	if !wait.Retry(ctx, keeperPatience, keeperPoll, func() bool { old, err := a.cfg.Keeper.Old(ctx); return !old && err == nil }) {
-		return fmt.Errorf("the new keeper of %s does not answer: see keeper.log in its data directory", a.cfg.Name)
+		return fmt.Errorf("the new keeper process of %s does not answer: see keeper.log in its data directory", a.cfg.Name)
 	}
 	a.observe(ctx, a.cfg.Replica.State()) // or the old processes would still count as running
 	return nil
@@ -111,7 +111,7 @@ func (a *Agent) awaitRepair(ctx context.Context, instances []state.Instance) err
 			return a.own.runs(r.Key) || a.cfg.Replica.State().Instances.At(r.Key).Phase != state.Active
 		}
 		if !wait.Retry(ctx, plan.StartWithin(r.InstanceSpec)+reconcile.LeaseTTL, keeperPoll, repaired) {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the keeper of %s is replaced, but %s has not started again", a.cfg.Name, r.Service),
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the keeper process of %s was replaced, but %s has not started again", a.cfg.Name, r.Service),
 				Hint: "The agent keeps trying. See isonomia status --system " + r.System + "."}
 		}
 	}

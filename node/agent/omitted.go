@@ -24,7 +24,7 @@ type incompleteLoad struct {
 func (i *instances) noteOmitted(r state.Instance, omitted omissions) {
 	if len(omitted) > 0 {
 		i.incomplete.Store(r.CustodyKey(), incompleteLoad{time.Now(), omitted.String()})
-		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "it is restored without %.2000s", &omitted)
+		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data was restored without %.2000s", &omitted)
 	}
 }
 

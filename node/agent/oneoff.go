@@ -78,7 +78,7 @@ func (a *Agent) endWhenOffline(ctx context.Context, end context.CancelCauseFunc)
 	for ctx.Err() == nil && !a.isOffline() {
 		wait.For(ctx, time.Second)
 	}
-	end(&api.Error{Code: api.CodeNoQuorum, Message: "the command was ended, because its node cannot reach the cluster", Hint: "See isonomia members."})
+	end(&api.Error{Code: api.CodeNoQuorum, Message: "the command was stopped, because its node cannot reach the cluster", Hint: "See isonomia members."})
 }
 
 // ServesDatabase reports whether a database server from r's image runs on its data. A second one would not notice it, and damage them.
@@ -113,8 +113,8 @@ func isPlainState(typ string) bool {
 }
 
 func dataInUse(service string) error {
-	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("the command cannot run while the data of %s are saved, restored or moved", service),
-		Hint: "Run it again when that has ended; see isonomia events."}
+	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("the command cannot run while the data of %s is being saved, restored or moved", service),
+		Hint: "Run the command again when that operation has finished; see isonomia events."}
 }
 
 func (all *oneOffs) add(o *oneOff) error {

@@ -119,7 +119,7 @@ func (i *instances) guard(tree string) error {
 		}
 	}
 	if err := confine.Readers(dir, slices.Collect(maps.Values(users)), groups, everybody); err != nil {
-		return fmt.Errorf("let only its services read package %.12s: %w", tree, err)
+		return fmt.Errorf("restrict access to package %.12s to the services that use it: %w", tree, err)
 	}
 	i.guards[tree] = guarded{s.Specs, s.Replication, lookAtDirectory(dir)}
 	return nil

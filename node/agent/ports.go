@@ -130,7 +130,7 @@ func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance
 		case hasCheck: // that is the author's word on when it is ready
 		case age < v.Patience || v.Extends && work.overtime(ctx, age, v.Patience) > 0:
 			if age >= slowStart {
-				i.warnings.Store(waiting, fmt.Sprintf("not ready after %v: %s. It gets %v", slowStart, v.Why, v.Patience))
+				i.warnings.Store(waiting, fmt.Sprintf("not ready after %v: %s. The time limit is %v", slowStart, v.Why, v.Patience))
 			}
 			continue
 		case v.Fails && rule == health.PortsRequired:

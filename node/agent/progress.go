@@ -94,19 +94,19 @@ func (p *progress) overtime(ctx context.Context, age, deadline time.Duration) ti
 	}
 	asked := time.Now()
 	p.sample()
-	what := "it is working on its data"
+	what := "the service is working on its data"
 	idle := asked.Sub(p.work.LastProgress(ctx, i.dataDirs(i.cfg.Replica.State(), p.of)))
 	if idle >= deadline {
 		other := i.progressElsewhere(ctx, p.of, deadline)
 		if other.Service == "" {
 			return 0
 		}
-		what = fmt.Sprintf("it may be waiting for %.100s, whose data are changing", other.Service)
+		what = fmt.Sprintf("the service may be waiting for %.100s, whose data is changing", other.Service)
 		idle = other.Idle
 	}
 	p.granted = min(age-max(idle, 0)+deadline, limit)
 	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // most programs write something as they begin
-		p.tell(fmt.Sprintf("%s, so its start may take longer than %v. It fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
+		p.tell(fmt.Sprintf("%s, so its start may take longer than %v. The start fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
 	}
 	return p.granted - age
 }
@@ -125,9 +125,9 @@ func (p *progress) outcome() string {
 	case !p.isTold:
 		return ""
 	case p.isAtLimit:
-		return fmt.Sprintf("; work on data extended its start to the limit of %v", p.granted.Round(time.Second))
+		return fmt.Sprintf("; activity on its data extended the time allowed for the start to the limit of %v", p.granted.Round(time.Second))
 	}
-	return fmt.Sprintf("; work on data extended its start to %v, and has stopped", p.granted.Round(time.Second))
+	return fmt.Sprintf("; activity on its data extended the time allowed for the start to %v, but that activity has stopped", p.granted.Round(time.Second))
 }
 
 // dataDirs returns where a local instance keeps data.
@@ -183,7 +183,7 @@ func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, wit
 		asked[o.Node] = true
 		var err error
 		if answer, err = rpc.Ask(ctx, rpc.Progress, i.cfg.Peers, o.Node, q); err != nil && ctx.Err() == nil {
-			i.cfg.Log.Warn("asking for the progress of a start", "service", r.Service, "node", s.NodeName(o.Node), "err", err)
+			i.cfg.Log.Warn("cannot ask another node for the progress of a starting service", "service", r.Service, "node", s.NodeName(o.Node), "err", err)
 		}
 	}
 	return answer

@@ -18,7 +18,7 @@ func (a *Agent) reload(ctx context.Context, s *state.State, r state.Instance) {
 	report := state.Report{Instance: r.Key, Phase: state.Reloaded, Claim: r.Claim, Generation: r.Reloading.Generation}
 	switch err := a.runHooks(ctx, append(hooks, hook{"reload", a.instances.reload}), s, r); {
 	case err == nil:
-		a.cfg.emit("reloaded", r.InstanceSpec, "it has the settings of generation %d", report.Generation)
+		a.cfg.emit("reloaded", r.InstanceSpec, "the service now uses the settings of generation %d", report.Generation)
 	case ctx.Err() != nil || !a.mayRun(r):
 		return // no fault of the settings
 	default:
@@ -31,7 +31,7 @@ func (a *Agent) reload(ctx context.Context, s *state.State, r state.Instance) {
 func (i *instances) reload(ctx context.Context, s *state.State, r state.Instance) error {
 	m, able := modulesWith[activate.Reloader](i.modules)[r.Spec.Type]
 	if !able {
-		return fmt.Errorf("type %q: its services cannot reload settings", r.Spec.Type)
+		return fmt.Errorf("type %q: services of this type cannot reload settings", r.Spec.Type)
 	}
 	return i.asPrimary(r.InstanceSpec, func() error { return m.Reload(ctx, i.of(s, r.InstanceSpec, r.Claim)) })
 }

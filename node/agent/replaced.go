@@ -55,7 +55,7 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		if down := m.Distrust(ctx, in, true); down != nil {
 			return d, false, errors.Join(err, down)
 		}
-		i.cfg.emit(api.EventSetAside, r.InstanceSpec, "its present data cannot be dumped, and stay on their server until isonomia gc --strays: %v", err)
+		i.cfg.emit(api.EventSetAside, r.InstanceSpec, "the current data cannot be dumped, so it stays on the database server until you run isonomia gc --strays: %v", err)
 		return data.Dumped{Damage: err.Error()}, true, nil
 	}
 	// Facts show neither a damaged index nor the body of a function.
@@ -81,10 +81,10 @@ func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Insta
 		_, err = a.instances.load(ctx, s, r, by)
 	}
 	if err != nil {
-		return d, fmt.Errorf("replace it with snapshot %d: %w", by.Generation, err)
+		return d, fmt.Errorf("replace the data with snapshot %d: %w", by.Generation, err)
 	}
 	if names := a.SetAside(ctx, r); d.Damage != "" && names != "" {
-		a.cfg.emit(api.EventSetAside, r.InstanceSpec, "its damaged data are kept as %s", names)
+		a.cfg.emit(api.EventSetAside, r.InstanceSpec, "the service's damaged data is kept as %s", names)
 	}
 	return d, nil
 }
@@ -97,7 +97,7 @@ func (a *Agent) SetAside(ctx context.Context, r state.Instance) string {
 	}
 	names, err := m.Damaged(ctx, in)
 	if err != nil {
-		a.cfg.Log.Warn("looking for damaged data", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot check for damaged data that was set aside", "service", r.Service, "err", err)
 	}
 	return strings.Join(names, ", ")
 }

@@ -53,7 +53,7 @@ func (a *Agent) sweepServers() {
 		dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+serverMark+typ)) // only a malformed pattern fails
 		for _, dir := range dirs {
 			if err := module.Member(dir).ClearStale(); err != nil {
-				a.cfg.Log.Info("removing what a server has left", "dir", dir, "err", err)
+				a.cfg.Log.Info("cannot remove the files that a database server left behind", "dir", dir, "err", err)
 			}
 		}
 	}
@@ -91,7 +91,7 @@ func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth re
 		err = a.Garbage.keepStray(ctx, s, t, strayWorths[worth])
 	}
 	if worth == replication.Unacknowledged && isStrayLimit(err) {
-		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", err)
+		a.cfg.emit(api.EventReplica, r, "the former primary's data is not kept: %v", err)
 		return nil
 	}
 	return err

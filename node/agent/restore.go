@@ -34,7 +34,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		return out, err
 	}
 	if err := a.prepareLoad(ctx, s, r.InstanceSpec, snap); disk.IsFull(err) {
-		return out, fmt.Errorf("there is no room for snapshot %d of %s beside its present data: %w; isonomia df shows what takes it", snap.Generation, r.Service, err)
+		return out, fmt.Errorf("there is not enough disk space for snapshot %d of %s in addition to its current data: %w; isonomia df shows what uses the space", snap.Generation, r.Service, err)
 	} else if err != nil {
 		return out, fmt.Errorf("snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
@@ -54,10 +54,10 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		out.Omitted = a.Omitted(r, began)
 		was := "the service had no data before"
 		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
-			was = "damaged data are kept as " + out.SetAside
+			was = "the damaged data is kept as " + out.SetAside
 		}
 		if out.Safety > 0 {
-			was = fmt.Sprintf("its previous data are snapshot %d", out.Safety)
+			was = fmt.Sprintf("its previous data is saved as snapshot %d", out.Safety)
 		}
 		a.cfg.emit("restored", r.InstanceSpec, "snapshot %d, by request; %s", out.Generation, was)
 	}
@@ -76,7 +76,7 @@ func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.Instanc
 	inPlace, err := a.cfg.States.PrepareLoad(ctx, t, snap)
 	if running, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok && inPlace && err == nil {
 		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // it shortens the pause; other faults come again
-			return fmt.Errorf("the present data cannot be saved: %w", err)
+			return fmt.Errorf("the current data cannot be saved: %w", err)
 		}
 	}
 	return err
@@ -90,10 +90,10 @@ func (a *Agent) undoRestore(ctx context.Context, s *state.State, r state.Instanc
 		return err
 	})
 	if now == 0 {
-		return fmt.Errorf("%w\nNor could its previous data be put back: %w\nThey are kept: isonomia restore %s@%d", cause, err, r.Service, safety.Generation)
+		return fmt.Errorf("%w\nThe previous data could not be put back either: %w\nThat data is kept in a snapshot: isonomia restore %s@%d", cause, err, r.Service, safety.Generation)
 	}
-	a.cfg.emit("restore-failed", r.InstanceSpec, "it does not start on the restored data, and has its previous data again")
-	return errors.Join(fmt.Errorf("%s does not start on the restored data, and has its previous data again: %w", r.Service, cause), err)
+	a.cfg.emit("restore-failed", r.InstanceSpec, "the service does not start on the restored data, so its previous data was put back")
+	return errors.Join(fmt.Errorf("%s does not start on the restored data, so its previous data was put back: %w", r.Service, cause), err)
 }
 
 // replaceState loads snap. It returns the snapshot of the previous state, and the generation of the new one.

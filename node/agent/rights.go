@@ -55,7 +55,7 @@ func checkAccounts(allowed rights.Allowed, s state.Spec) error {
 			continue
 		}
 		if u, err := user.Lookup(name); err == nil && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())) {
-			return fmt.Errorf("user %s has the id or the group of this node's agent: choose another one (or isonomia agent --allow-root)", name)
+			return fmt.Errorf("user %s has the same user id or group as this node's agent: choose another user (or run isonomia agent --allow-root)", name)
 		}
 	}
 	return nil
@@ -73,7 +73,7 @@ func checkID(allowed rights.Allowed, id int) error {
 	if whose == "" && id >= firstFreeID && id != parked.UID && id != handoff.UID && id != os.Getegid() {
 		return nil
 	}
-	return fmt.Errorf("its user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
+	return fmt.Errorf("the service's user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
 }
 
 // fileVersion differs after a file was written to or replaced.

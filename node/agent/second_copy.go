@@ -39,5 +39,5 @@ func (a *Agent) roomForSecondCopy(ctx context.Context, s *state.State, r state.I
 	if err != nil || space.Disk().Spares(size, growth) {
 		return err
 	}
-	return fmt.Errorf("a second copy of %s would crowd the disk of %s, which has %s free: %w", units.Bytes(size), a.cfg.Name, units.Bytes(space.Free), syscall.ENOSPC)
+	return fmt.Errorf("a second copy of %s would leave too little space on the disk of %s, which has %s free: %w", units.Bytes(size), a.cfg.Name, units.Bytes(space.Free), syscall.ENOSPC)
 }

@@ -74,7 +74,7 @@ func (h *Handover) save(ctx context.Context, stopped []state.Instance) {
 func (h *Handover) saveOne(ctx context.Context, s *state.State, r state.Instance) {
 	snap, err := h.agent.lastSnapshot(ctx, s, r)
 	if err != nil {
-		h.agent.cfg.Log.Warn("no snapshot before the shutdown", "service", r.Service, "err", err)
+		h.agent.cfg.Log.Warn("cannot take a snapshot before the shutdown", "service", r.Service, "err", err)
 		return
 	}
 	h.mu.Lock()
@@ -112,7 +112,7 @@ func (h *Handover) Await(ctx context.Context) *state.SavedStates {
 		wait.Until(ctx, time.Time{}, changed)
 	}
 	if unsent := h.unsent(); len(unsent) > 0 {
-		cfg.Log.Warn("the last writes stay on this node only", "services", unsent)
+		cfg.Log.Warn("the final snapshots were not copied elsewhere, so the latest writes exist only on this node", "services", unsent)
 	}
 	if cfg.Replica.State().Version < state.CopiesVersion {
 		return nil

@@ -160,7 +160,7 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 	defer func() {
 		for _, start := range held {
 			if failed := a.host.keeper.Pause(let, start, 0); failed != nil && !errors.Is(failed, keeper.ErrUnknownID) {
-				a.cfg.Log.Warn("letting a program go on", "start", start, "err", failed) // the keeper does that soon
+				a.cfg.Log.Warn("cannot resume a process that was paused for a snapshot", "start", start, "err", failed) // the keeper does that soon
 			}
 		}
 	}()
@@ -169,7 +169,7 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 		switch err := a.host.keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now
 		case err != nil:
-			return time.Since(began), fmt.Errorf("pause the programs that use it: %w", err)
+			return time.Since(began), fmt.Errorf("pause the services that use the data: %w", err)
 		}
 	}
 	f(began)

@@ -130,7 +130,7 @@ func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 		a.startFailed(ctx, r, err)
 		return
 	}
-	a.cfg.emit("repaired", r.InstanceSpec, "it was started again")
+	a.cfg.emit("repaired", r.InstanceSpec, "the service was started again")
 }
 
 func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
@@ -218,7 +218,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	if spec, ok := s.Specs.Get(st.Instance); ok {
 		inst = a.instances.of(s, spec, 0)
 	}
-	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "ending a process that is not wanted: " + st.Reason})
+	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "stopping a process that should not be running: " + st.Reason})
 	if err := a.instances.stop(ctx, unwanted(inst)); err != nil {
 		a.cfg.Log.Warn("ending a process", "instance", st.Instance, "err", err)
 		wait.For(ctx, stopRetry)

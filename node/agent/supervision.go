@@ -65,7 +65,7 @@ func (ob *Observation) tellExit(r state.Instance, p reconcile.Process, f reconci
 		*ob = Observation{Since: p.Since, Done: true}
 	case reconcile.StaysDown(r.InstanceSpec, p):
 		ob.PID, ob.Next = 0, time.Time{}
-		ob.Trouble = f.Reason + "; its restart policy leaves it down until isonomia restart " + r.Service
+		ob.Trouble = f.Reason + "; its restart policy leaves it stopped until you run isonomia restart " + r.Service
 	case f.Completed:
 		ob.Restarts = 0 // they were no crashes
 	}

@@ -122,7 +122,7 @@ func (a *Agent) settleTerms(ctx context.Context, s *state.State, own reconcile.O
 		if err := a.changeTerms(ctx, cmd, drop); err == nil {
 			a.terms.failures = 0
 		} else if ctx.Err() == nil {
-			a.cfg.Log.Info("changing the leases of services", "err", err)
+			a.cfg.Log.Info("cannot change the lease durations of services yet", "err", err)
 			a.terms.failures++
 			wait.For(ctx, reconcile.Backoff(a.terms.failures)/10)
 		}
@@ -170,6 +170,6 @@ func (a *Agent) mark(ctx context.Context, s *state.State, st reconcile.Step, r s
 	if err == nil || st.Kind == reconcile.StepStop { // a stop gives nothing away, and must work on a read-only disk
 		return true
 	}
-	a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "marking its state on this node's disk", err)
+	a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "recording the ownership of its data on this node's disk", err)
 	return false
 }

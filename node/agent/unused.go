@@ -31,7 +31,7 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	if err := g.endCustody(ctx, s, t.Spec, id); err != nil {
 		return err
 	}
-	g.cfg.emit("state-saved", t.Spec, "it is not deployed, so its data leave %s as a snapshot", g.cfg.Name)
+	g.cfg.emit("state-saved", t.Spec, "the service is not deployed, so its data is moved off %s as a snapshot", g.cfg.Name)
 	return nil
 }
 
@@ -51,5 +51,5 @@ func (g *Garbage) findStopped(ctx context.Context, component string) (data.Targe
 			}
 		}
 	}
-	return data.Target{}, errors.Join(fmt.Errorf("%s does not find them", g.cfg.Name), failures)
+	return data.Target{}, errors.Join(fmt.Errorf("%s cannot find the data", g.cfg.Name), failures)
 }

@@ -80,7 +80,7 @@ func (a *Agent) withScratch(ctx context.Context, f func()) {
 	defer func() { <-a.scratch }()
 	f()
 	if err := a.instances.removeScratch(); err != nil {
-		a.cfg.Log.Warn("deleting a scratch instance", "err", err)
+		a.cfg.Log.Warn("cannot delete the temporary instance of a test restore", "err", err)
 	}
 }
 
@@ -122,7 +122,7 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 		v.Verdict, v.Reason = state.VerdictVerified, state.BriefReason("only as files: "+unread)
 		a.cfg.emit("state-failed", r.InstanceSpec, "snapshot %d was verified %s", snap.Generation, v.Reason)
 	case err == nil && len(omitted) > 0:
-		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the scratch instance lacked %s", &omitted))
+		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the test restore omitted %s", &omitted))
 	case err == nil:
 		v.Verdict = state.VerdictVerified
 	case errors.Is(err, activate.ErrUntried):
@@ -145,7 +145,7 @@ func unverifiable(r state.Instance, snap state.Snapshot) error {
 	case r.Key == "":
 		return errors.New("the service is not deployed")
 	case !plan.Verifiable(r.Spec.Type):
-		return fmt.Errorf("a module of type %s cannot be kept away from the service's data", snap.Type)
+		return fmt.Errorf("a module of type %s cannot be isolated from the service's live data for a test restore", snap.Type)
 	}
 	return nil
 }

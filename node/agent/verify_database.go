@@ -43,7 +43,7 @@ func (i *instances) verifyDatabases(ctx context.Context, s *state.State, r state
 
 func (i *instances) drillFromStore(ctx context.Context, s *state.State, db imageDatabase, snap state.Snapshot) error {
 	if db.Engine == state.EngineRedis && redisGrowth*snap.Size > confine.AvailableMemory() {
-		return errors.New("there is no memory for a second server")
+		return errors.New("there is not enough memory for a second database server")
 	}
 	o, err := i.orderFor(s, db, snap)
 	if err != nil {
@@ -63,7 +63,7 @@ func (i *instances) drillFromStore(ctx context.Context, s *state.State, db image
 
 func (i *instances) orderFor(s *state.State, db imageDatabase, snap state.Snapshot) (o drill.Order, err error) {
 	if i.cfg.Objects == nil || !slices.Contains(snap.Holders, i.cfg.Node) {
-		return o, errors.New("this node's store does not hold the snapshot; isonomia drill reads it from a remote")
+		return o, errors.New("this node does not store the snapshot; isonomia drill can test it from a backup remote")
 	}
 	members := plan.WithVolumes(s, db.spec)
 	o = drill.NewOrder(s, db.spec.System)

@@ -12,7 +12,7 @@ import (
 func (i *instances) tellCutOff(r state.InstanceSpec, in activate.Instance, known []string) {
 	for _, dir := range process.CutOff(in) {
 		if !slices.Contains(known, dir) {
-			i.cfg.emit("volume-reset", r, "a first start was cut off, so its volume began anew; what it left is in %s", dir)
+			i.cfg.emit("volume-reset", r, "the service's first start was interrupted, so its volume was initialised again; the files from that start are in %s", dir)
 		}
 	}
 }

@@ -84,14 +84,14 @@ func (i *instances) warningOfSlowStart(ctx context.Context, s *state.State, r st
 	}
 	var emittedAt time.Duration
 	warn := func(err error) {
-		age, outlook := quiet, "It gets"
+		age, outlook := quiet, "The time limit is"
 		if isExtended := in.Spec.StartDeadline > usual; isExtended && time.Since(began) >= usual {
-			age, outlook = usual, "It may be migrating data, so it gets"
+			age, outlook = usual, "It may be migrating data, so the time limit is"
 		}
 		if time.Since(began) < age || age >= in.Spec.ReadyWithin() {
 			return
 		}
-		text := fmt.Sprintf("not %s after %v: %s. %s %v; start_deadline sets another time, and isonomia abort ends a deploy",
+		text := fmt.Sprintf("not %s after %v: %s. %s %v; start_deadline sets another limit, and isonomia abort ends a deploy",
 			goal, age, i.withoutSecrets(s, r, err.Error()), outlook, in.Spec.ReadyWithin())
 		i.warnings.Store(key, text)
 		if age != emittedAt { // a check whose output varies must not flood the events

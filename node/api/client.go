@@ -305,7 +305,7 @@ func (c *Client) translate(ctx context.Context, err error) error {
 }
 
 const (
-	startHint  = "start the agent (isonomia agent), or name another node's socket with --node or $ISONOMIA_NODE"
+	startHint  = "start the agent (isonomia agent), or specify another node's socket with --node or $ISONOMIA_NODE"
 	remoteHint = "that node or the network has failed. If you asked for a change, it may still take effect: see isonomia status before you try again"
 )
 
@@ -321,7 +321,7 @@ func (c *Client) unreachable(err error) *Error {
 		e.Message = "the node at " + c.socket + " is not running"
 	case errors.Is(err, fs.ErrPermission):
 		e.Code, e.Message = CodeDenied, "no permission to open "+c.socket
-		e.Hint = "run it as root or as a member of the group that owns the socket"
+		e.Hint = "run the command as root or as a member of the group that owns the socket"
 	case errors.Is(err, syscall.ENOTSOCK), errors.Is(err, syscall.ENOTDIR):
 		e.Message = c.socket + " is not the socket of a node"
 	default:

@@ -32,7 +32,7 @@ func (c *Client) Copy(ctx context.Context, req CopyRequest, in io.Reader, out io
 	code, err := c.session(ctx, "/v1/cp", req, ExecStreams{In: in, Out: out, Errors: said})
 	last := strings.TrimSpace(said.text)
 	if err == nil && code != 0 {
-		return &Error{Code: CodeFailed, Where: req.Service, Message: fmt.Sprintf("in %s: %s", req.Service, cmp.Or(last, "the copy was cut off"))}
+		return &Error{Code: CodeFailed, Where: req.Service, Message: fmt.Sprintf("in %s: %s", req.Service, cmp.Or(last, "the copy was interrupted"))}
 	}
 	if last != "" {
 		warn(last)

@@ -94,16 +94,16 @@ func (all DrillOmissions) String() string {
 func (d Drill) String() string {
 	what := fmt.Sprintf("drill of %s from remote %s", d.Service, d.Remote)
 	if !d.Target.IsZero() {
-		what += ", at " + d.Target.UTC().Format(time.RFC3339Nano) + " of its archive,"
+		what += ", at " + d.Target.UTC().Format(time.RFC3339Nano) + " of its WAL archive,"
 	}
 	switch d.Verdict {
 	case DrillPassed:
 		if d.Reason != "" {
-			return fmt.Sprintf("%s passed: snapshot %d is whole; %s", what, d.Generation, d.Reason)
+			return fmt.Sprintf("%s passed: snapshot %d is intact; %s", what, d.Generation, d.Reason)
 		}
-		return fmt.Sprintf("%s passed: snapshot %d was back on %s in %.1fs", what, d.Generation, d.Node, max(d.RestoreSeconds, 0.1))
+		return fmt.Sprintf("%s passed: snapshot %d was restored on %s in %.1fs", what, d.Generation, d.Node, max(d.RestoreSeconds, 0.1))
 	case DrillShrunk:
-		return what + " found that the data have shrunk: " + d.Reason
+		return what + " found that the data has shrunk: " + d.Reason
 	case DrillFailed:
 		return what + " failed: " + d.Reason
 	default:

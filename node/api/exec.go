@@ -173,7 +173,7 @@ func (c *Client) session(ctx context.Context, path string, req any, s ExecStream
 		case err != nil && ctx.Err() != nil:
 			return 0, c.translate(ctx, err)
 		case err != nil: // the node that was asked may only have passed the session on, so its hint would mislead
-			return 0, &Error{Code: CodeUnreachable, Where: c.socket, Message: "the session broke off: a node or the network has failed, or was silent for seconds",
+			return 0, &Error{Code: CodeUnreachable, Where: c.socket, Message: "the session was interrupted: a node or the network has failed, or did not respond for several seconds",
 				Hint: "The command may have done all or a part of its work. See isonomia status before you repeat it."}
 		case kind == FrameOutput:
 			_, err = s.Out.Write(p)
@@ -221,10 +221,10 @@ func (c *Client) upgrade(ctx context.Context, path string, body any) (io.ReadWri
 	defer resp.Body.Close()
 	answer, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20)) // a part is better than nothing
 	if resp.StatusCode < http.StatusBadRequest {
-		return nil, errors.New("the node does not open a session")
+		return nil, errors.New("the node did not open a session for the command")
 	}
 	if protocol == ExecProtocol2 && bytes.Contains(answer, []byte(NoSession)) {
-		return nil, &Error{Code: CodeConflict, Message: "a node of an earlier release does not know --env, --workdir and --archive", Hint: "Upgrade it, or do without them."}
+		return nil, &Error{Code: CodeConflict, Message: "a node of an earlier release does not support --env, --workdir and --archive", Hint: "Upgrade the node, or run the command without these options."}
 	}
 	return nil, decodeError(resp.StatusCode, answer)
 }

@@ -25,7 +25,7 @@ func NewHTTPSClient(address, token string, ca []byte) (*Client, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != nil {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, &Error{Code: CodeUsage, Message: "the CA is not a certificate in PEM format", Hint: "isonomia ca prints that of the cluster."}
+			return nil, &Error{Code: CodeUsage, Message: "the CA is not a certificate in PEM format", Hint: "isonomia ca prints the cluster's CA certificate."}
 		}
 	}
 	c := NewClientOver("https://"+u.Host, nil)
@@ -51,9 +51,9 @@ func (b bearer) RoundTrip(req *http.Request) (*http.Response, error) {
 		return resp, err
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("https://%s cannot be trusted: %v", b.host, err),
-			Hint: "Name a manager, as its certificate does. Put the output of isonomia ca into the file $ISONOMIA_CA_FILE; it changes when a manager is removed."}
+			Hint: "Use a manager's host name as it appears in its certificate. Put the output of isonomia ca into the file $ISONOMIA_CA_FILE; the CA changes when a manager is removed."}
 	}
-	return nil, &Error{Code: CodeUnreachable, Message: fmt.Sprintf("https://%s does not answer: %v", b.host, err), Hint: "Its agent must run with --https."}
+	return nil, &Error{Code: CodeUnreachable, Message: fmt.Sprintf("https://%s does not answer: %v", b.host, err), Hint: "The node's agent must run with --https."}
 }
 
 // RoundTrip passes a request to the node, whatever host it names, and returns any answer as it is. It is for proxies.

@@ -51,7 +51,7 @@ func (r Removal) Beyond(plan *Removal) string {
 		runsThere := func(shown RemovedState) bool { return shown.System == now.System && shown.Service == now.Service }
 		isTakenSince := r.Up && now.At.After(plan.At) && slices.ContainsFunc(plan.States, runsThere)
 		if !isTakenSince && !slices.ContainsFunc(plan.Lost, wasNamed) {
-			return fmt.Sprintf("%s has the only copy of more data of %s", r.Node, now.Service)
+			return fmt.Sprintf("%s has the only copy of additional data of %s", r.Node, now.Service)
 		}
 	}
 	return ""

@@ -65,7 +65,7 @@ func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
 // Next waits for the end of the next step, and decodes its answer.
 func (q *Sequence) Next(answer any) error {
 	if len(q.left) == 0 {
-		return &Error{Code: CodeUsage, Message: "the sequence has ended"}
+		return &Error{Code: CodeUsage, Message: "the sequence of requests has ended"}
 	}
 	step := q.left[0]
 	raw, err := q.result(step)

@@ -44,7 +44,7 @@ func (t TestRestore) String() string {
 	}
 	switch t.Verdict {
 	case VerdictVerified:
-		return strings.TrimSuffix(fmt.Sprintf("%s can be restored: it took %v; %s", name, t.Took.Round(time.Millisecond), t.Reason), "; ")
+		return strings.TrimSuffix(fmt.Sprintf("%s can be restored: the test took %v; %s", name, t.Took.Round(time.Millisecond), t.Reason), "; ")
 	case VerdictBad:
 		return name + " cannot be restored: " + t.Reason
 	default:

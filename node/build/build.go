@@ -79,7 +79,7 @@ type Builder struct {
 func New(cfg Config) *Builder {
 	b := &Builder{cfg: cfg, dir: paths(cfg.Dir), slot: make(chan struct{}, 1)}
 	if err := durable.RemoveAll(b.dir.work()); err != nil {
-		cfg.Log.Warn("removing what an unfinished build left", "err", err)
+		cfg.Log.Warn("cannot remove the files of an unfinished build", "err", err)
 	}
 	return b
 }
@@ -133,7 +133,7 @@ func encode(v any) []byte {
 func Check(req *api.BuildRequest) error {
 	req.Timeout = cmp.Or(req.Timeout, defaultTimeout)
 	if !state.ValidSystem(system(*req)) {
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is no name of a system", req.System)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid system name", req.System)}
 	}
 	if _, err := snapshotstore.ParseID(req.Source); err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("source %q is not a tree id", req.Source)}
@@ -155,7 +155,7 @@ func checkWords(req api.BuildRequest) error {
 	words := append([]string(nil), req.Command...)
 	for name, value := range req.Env {
 		if name == "" || strings.Contains(name, "=") {
-			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is no name for a variable of the build's environment", name)}
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid name for an environment variable of the build", name)}
 		}
 		words = append(words, name+"="+value)
 	}
@@ -277,7 +277,7 @@ func (b *Builder) run(ctx context.Context, req api.BuildRequest, log func(string
 	ours := errors.As(err, &failed)
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errTimeout):
-		late := &failure{why: fmt.Sprintf("it took longer than its timeout of %v", req.Timeout)}
+		late := &failure{why: fmt.Sprintf("the build took longer than its timeout of %v", req.Timeout)}
 		if ours {
 			late.last = failed.last
 		}
@@ -297,7 +297,7 @@ func (b *Builder) runInSandbox(ctx context.Context, req api.BuildRequest, log fu
 	}
 	defer func() {
 		if err := box.remove(); err != nil {
-			b.cfg.Log.Warn("removing the build directory", "err", err)
+			b.cfg.Log.Warn("cannot remove the build directory", "err", err)
 		}
 	}()
 	box.network = req.Network
@@ -312,10 +312,10 @@ func (b *Builder) runInSandbox(ctx context.Context, req api.BuildRequest, log fu
 	}
 	info, err := b.cfg.Store.PutTree(ctx, box.host("out"))
 	if err != nil {
-		return "", &failure{why: "its output cannot be a package: " + err.Error()}
+		return "", &failure{why: "the build's output cannot be stored as a package: " + err.Error()}
 	}
 	if info.Files == 0 {
-		return "", &failure{why: "it wrote no file to ${out}"}
+		return "", &failure{why: "the build wrote no file to ${out}"}
 	}
 	return info.Root.String(), nil
 }
@@ -328,7 +328,7 @@ func (b *Builder) runAsChore(ctx context.Context, box *sandbox, req api.BuildReq
 	var failed *failure
 	if lack != nil && errors.As(err, &failed) {
 		failed.why += ": " + lack.Error()
-		failed.hint = "A build gets the memory that the node's services leave. Add swap or memory, or build elsewhere and deploy the result."
+		failed.hint = "A build can use only the memory that the node's services leave free. Add swap or memory, or build elsewhere and deploy the result."
 	}
 	return err
 }

@@ -168,8 +168,8 @@ func TestBuildThatFillsTheDisk(t *testing.T) {
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
 		src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
 		b.limits = limits{disk: 8 << 20, reserve: 1}
-		contains(t, fails(t, b, sh(src, `i=0; while :; do head -c 100000 /dev/zero > ${out}/$i; i=$((i+1)); done`)), "too much of the disk: a build may take 8 MiB")
-		contains(t, fails(t, b, sh(src, `i=0; while :; do head -c 100000 /dev/zero > $HOME/$i; i=$((i+1)); done`)), "too much of the disk")
+		contains(t, fails(t, b, sh(src, `i=0; while :; do head -c 100000 /dev/zero > ${out}/$i; i=$((i+1)); done`)), "too much disk space: a build may use 8 MiB")
+		contains(t, fails(t, b, sh(src, `i=0; while :; do head -c 100000 /dev/zero > $HOME/$i; i=$((i+1)); done`)), "too much disk space")
 		contains(t, fails(t, b, sh(src, `head -c 100000000 /dev/zero > $TMPDIR/large`)), "head")
 		b.limits = limits{disk: 64 << 20, reserve: 1, cache: 1 << 20}
 		builds(t, b, sh(src, `head -c 2000000 /dev/zero > $HOME/large; echo > $out/f`))
@@ -192,7 +192,7 @@ func TestBuildOnASmallDisk(t *testing.T) {
 	src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
 	contains(t, fails(t, b, sh(src, `true`)), "nearly full", "256 MiB must stay free")
 	b.limits = limits{reserve: 8 << 20}
-	contains(t, fails(t, b, sh(src, `while :; do head -c 500000 /dev/zero >> ${out}/f; sleep 0.01; done`)), "too much of the disk")
+	contains(t, fails(t, b, sh(src, `while :; do head -c 500000 /dev/zero >> ${out}/f; sleep 0.01; done`)), "too much disk space")
 	if got := builds(t, b, sh(src, `echo fine > ${out}/f`)); got["f"] != "fine\n" {
 		t.Errorf("got %q", got)
 	}
@@ -272,16 +272,16 @@ func TestRelocateStaysInTheBox(t *testing.T) {
 func TestBuildOutputThatIsNoPackage(t *testing.T) {
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
 		src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
-		contains(t, fails(t, b, sh(src, `echo > $out/f; mkdir $out/d; ln -s /etc/passwd $out/d/p`)), "cannot be a package", "d/p", "absolute")
-		contains(t, fails(t, b, sh(src, `echo > $out/f; ln -s ../../f $out/p`)), "cannot be a package", "leads out")
-		contains(t, fails(t, b, sh(src, `echo > $out/f; mkfifo $out/p`)), "cannot be a package", `"p"`)
+		contains(t, fails(t, b, sh(src, `echo > $out/f; mkdir $out/d; ln -s /etc/passwd $out/d/p`)), "cannot be stored as a package", "d/p", "absolute")
+		contains(t, fails(t, b, sh(src, `echo > $out/f; ln -s ../../f $out/p`)), "cannot be stored as a package", "leads out")
+		contains(t, fails(t, b, sh(src, `echo > $out/f; mkfifo $out/p`)), "cannot be stored as a package", `"p"`)
 		contains(t, fails(t, b, sh(src, `echo > $out/f; mknod $out/null c 1 3`)), "exit status")
-		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s /etc $out`)), "cannot be a package")
+		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s /etc $out`)), "cannot be stored as a package")
 		private := t.TempDir() // nothing in it is wrong for a package
 		if err := os.WriteFile(private+"/key", []byte("key"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s `+private+` $out`)), "is no directory")
+		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s `+private+` $out`)), "is no longer a directory")
 		if got := builds(t, b, sh(src, `mkdir $out/ro; echo > $out/ro/f; chmod 0500 $out/ro; ln -s ro/f $out/l`)); len(got) != 1 {
 			t.Errorf("got %q", got)
 		}

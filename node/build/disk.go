@@ -33,10 +33,10 @@ func (l limits) complete() limits {
 	return limits{cmp.Or(l.disk, 4<<30), cmp.Or(l.reserve, 256<<20), cmp.Or(l.cache, 16<<30)}
 }
 
-var errDisk = errors.New("the build took too much of the disk")
+var errDisk = errors.New("the build used too much disk space")
 
 func (l limits) exceeded() string {
-	return fmt.Sprintf("it took too much of the disk: a build may take %d MiB, and %d MiB must stay free", l.disk>>20, l.reserve>>20)
+	return fmt.Sprintf("the build used too much disk space: a build may use %d MiB, and %d MiB must stay free", l.disk>>20, l.reserve>>20)
 }
 
 // watchDisk cancels a build that fills the disk. It checks the free space 20 times a second, which costs nothing. It

@@ -48,7 +48,7 @@ func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(stri
 			return ev, buildErr
 		}
 		if !isOwnFault {
-			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("build: %s, which has %s, could not do it: %v", s.NodeName(id), platform, buildErr), Hint: "See isonomia members."}
+			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("build: %s, which has %s, could not run the build: %v", s.NodeName(id), platform, buildErr), Hint: "See isonomia members."}
 			log(err.Error())
 			continue
 		}
@@ -105,10 +105,10 @@ func nodesFor(s *state.State, self, own, platform string) (able []string, err er
 		return able, nil
 	case len(down) > 0:
 		return nil, &api.Error{Code: api.CodeBuildFailed, Hint: "See isonomia members.",
-			Message: fmt.Sprintf("build: it is for %s, and the nodes with that system are down or sick: %s", platform, strings.Join(down, ", "))}
+			Message: fmt.Sprintf("build: the package is for %s, and the nodes of that platform are down or unhealthy: %s", platform, strings.Join(down, ", "))}
 	}
-	return nil, &api.Error{Code: api.CodeBuildFailed, Message: fmt.Sprintf("build: it is for %s, and no node has that system: there are %s", platform, strings.Join(slices.Sorted(maps.Keys(others)), " and ")),
-		Hint: fmt.Sprintf("Have a machine with %s join, or build the package before and give that directory.", platform)}
+	return nil, &api.Error{Code: api.CodeBuildFailed, Message: fmt.Sprintf("build: the package is for %s, and no node has that platform: the cluster has %s", platform, strings.Join(slices.Sorted(maps.Keys(others)), " and ")),
+		Hint: fmt.Sprintf("Add a machine with %s to the cluster, or build the package beforehand and give that directory.", platform)}
 }
 
 // rank returns the nodes to try, in order. Managers come first, for only their builds are recorded; of them, those that can

@@ -104,7 +104,7 @@ func (s initSpec) enter() error {
 			return err
 		}
 	} else if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("become the parent of orphans: %w", err)
+		return fmt.Errorf("become the subreaper for orphaned processes: %w", err)
 	}
 	for _, l := range []struct {
 		which int
@@ -141,7 +141,7 @@ func (s initSpec) mount() error {
 		froms[i] = fmt.Sprintf("/proc/self/fd/%d", fd)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("leave the machine's mounts alone: %w", err)
+		return fmt.Errorf("make the sandbox's mounts private: %w", err)
 	}
 	readOnly := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID}
 	if err := unix.MountSetattr(unix.AT_FDCWD, "/", unix.AT_RECURSIVE, &readOnly); err != nil && !errors.Is(err, unix.ENOSYS) {

@@ -15,12 +15,12 @@ import (
 func (s initSpec) cutNetwork() error {
 	if s.Namespaces {
 		if err := loopbackUp(); err != nil {
-			return fmt.Errorf("give the build a loopback of its own: %w", err)
+			return fmt.Errorf("give the build its own loopback interface: %w", err)
 		}
 		return nil
 	}
 	if err := refuseSockets(); err != nil {
-		return fmt.Errorf("keep the build from the network: %w", err)
+		return fmt.Errorf("block the build's network access: %w", err)
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func loopbackUp() error {
 func refuseSockets() error {
 	arch := map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 	if arch == 0 {
-		return fmt.Errorf("there is no filter for %s; add network = true to the build block", runtime.GOARCH)
+		return fmt.Errorf("there is no seccomp filter to block network access on %s; add network = true to the build block", runtime.GOARCH)
 	}
 	const (
 		load, equal, atLeast, answer = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_JMP | unix.BPF_JGE | unix.BPF_K, unix.BPF_RET | unix.BPF_K

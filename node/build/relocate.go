@@ -30,7 +30,7 @@ func (b *sandbox) relocate() error {
 	}
 	defer box.Close()
 	if fi, err := box.Lstat("out"); err != nil || !fi.IsDir() {
-		return errors.New("its output cannot be a package: ${out} is no directory any more")
+		return errors.New("the build's output cannot be stored as a package: ${out} is no longer a directory")
 	}
 	root, err := box.OpenRoot("out")
 	if err != nil {
@@ -47,7 +47,7 @@ func (b *sandbox) relocate() error {
 			err = rewrite(root, name, out)
 		}
 		if err != nil {
-			return fmt.Errorf("make %q independent of its place: %w", name, err)
+			return fmt.Errorf("make %q independent of the build directory's path: %w", name, err)
 		}
 		return nil
 	})

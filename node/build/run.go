@@ -107,7 +107,7 @@ func (b *sandbox) run(ctx context.Context, req api.BuildRequest, log func(string
 	case st.Exit != "":
 		f := &failure{why: strings.Join(req.Command, " ") + ": " + st.Exit, last: last}
 		if st.Cut {
-			f.hint = "The build tried to reach the network, which it does not have. If it must download something, add network = true to its build block."
+			f.hint = "The build tried to reach the network, but has no network access. If the build must download something, add network = true to its build block."
 		}
 		return f
 	}

@@ -108,11 +108,11 @@ func (b *Builder) newSandbox(ctx context.Context, system string, log func(string
 	if b.mode == 0 {
 		var why string
 		if b.mode, why = box.probe(ctx); why != "" {
-			b.cfg.Log.Warn("builds cannot have namespaces", "reason", why)
+			b.cfg.Log.Warn("builds cannot be isolated in namespaces on this node", "reason", why)
 		}
 	}
 	if box.mode = b.mode; box.mode == isolateNone {
-		log("note: this node can make no namespaces, so the build sees the node's own paths")
+		log("note: this node cannot create namespaces, so the build sees the node's own paths")
 	}
 	return box, nil
 }
@@ -181,10 +181,10 @@ func (b *sandbox) remove() error { return durable.RemoveAll(b.dir.work()) }
 func (b *Builder) fill(ctx context.Context, box *sandbox, req api.BuildRequest) error {
 	src, err := b.layOut(ctx, box, "src", req.Source)
 	if err != nil {
-		return fmt.Errorf("lay out the source: %w", err)
+		return fmt.Errorf("unpack the build's source files: %w", err)
 	}
 	if err := box.handOver(src); err != nil {
-		return fmt.Errorf("hand the source over: %w", err)
+		return fmt.Errorf("give the build's user ownership of the source files: %w", err)
 	}
 	if err := os.Rename(src, box.host("src")); err != nil {
 		return err

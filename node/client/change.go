@@ -139,7 +139,7 @@ func (c *Client) findGarbage(ctx context.Context, ch *Change, d *Deployment) err
 		return nil
 	}
 	if d.Kind != api.KindUndeploy {
-		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete state, not a " + d.Kind}
+		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, not a " + d.Kind}
 	}
 	d.garbage = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true}
 	if len(d.garbage.Services) > 0 {
@@ -170,10 +170,10 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 			return err
 		}
 		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
-			return amended(err, "", "others keep deploying this system, or taking its ports for other systems; look at isonomia history and try again")
+			return amended(err, "", "other users keep deploying this system, or reserving its ports for other systems; check isonomia history and try again")
 		}
 		if plans.withSecrets == nil {
-			c.note("Somebody else deployed meanwhile. Planning again.")
+			c.note("Somebody else deployed in the meantime. Planning again.")
 		}
 	}
 }
@@ -188,7 +188,9 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 		defer cancel()
 	}
 	timedOut := func() bool { return errors.Is(context.Cause(ctx), errProposalTimeout) }
-	waiting := sync.OnceFunc(func() { c.note("The nodes have changed during the copy; waiting until the plan fits them again.") })
+	waiting := sync.OnceFunc(func() {
+		c.note("The cluster's nodes changed during the upload; waiting until the plan is valid for them again.")
+	})
 	for copied := ""; ; {
 		stop := c.noteTransfers(ctx, req.System)
 		err := c.sendOnce(ctx, whole, req, d)
@@ -227,7 +229,7 @@ func proposalTimedOut(copied string) error {
 	if copied == "" {
 		return lostReply(&api.Error{Code: api.CodeUnreachable, Message: "the node did not answer within --timeout"})
 	}
-	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues from there"}
+	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues where it stopped"}
 }
 
 // lostReply returns the error for a proposal that may or may not have been accepted.

@@ -83,7 +83,7 @@ func (c *Client) Login() *login.Login {
 // fails; otherwise it waits for its node to return.
 func Connect(cfg Config) (*Client, error) {
 	if cfg = cfg.Resolved(); cfg.Node != "" && cfg.Context != "" {
-		return nil, &api.Error{Code: api.CodeUsage, Message: "both a node and a context are given", Hint: "leave out --node or --context"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "both a node and a context are given", Hint: "use either --node or --context, not both"}
 	}
 	c := &Client{CacheDir: pack.CacheDir(cfg.Getenv)}
 	if err := c.connect(cfg, runtime.GOOS); err != nil {
@@ -139,7 +139,7 @@ func overHTTPS(cfg Config) (_ *api.Client, err error) {
 	}
 	if file := cfg.Getenv("ISONOMIA_CA_FILE"); file != "" && cfg.CA == nil {
 		if cfg.CA, err = os.ReadFile(file); err != nil {
-			return nil, &api.Error{Code: api.CodeUsage, Message: "read $ISONOMIA_CA_FILE: " + err.Error(), Hint: "write it with: isonomia ca > FILE"}
+			return nil, &api.Error{Code: api.CodeUsage, Message: "read $ISONOMIA_CA_FILE: " + err.Error(), Hint: "create the file with: isonomia ca > FILE"}
 		}
 	}
 	return api.NewHTTPSClient(cfg.Node, token, cfg.CA)

@@ -21,7 +21,7 @@ func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 		return c.awaitDeletion(ctx, d)
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
-		return nil, c.checkAlive(ctx, d.System, fmt.Sprintf("generation %d is deployed already, but", d.Generation))
+		return nil, c.checkAlive(ctx, d.System, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
 	case !d.Plan.ChangesServices():
 		return nil, c.checkAlive(ctx, d.System, "no service was changed, and")
 	}

@@ -100,7 +100,7 @@ func follow[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], re
 				yield(none, cmp.Or(ctx.Err(), broken))
 				return
 			}
-			c.note("The connection broke, and a manager answers again.")
+			c.note("The connection was lost, and has been restored to a manager node.")
 		}
 	}
 }

@@ -170,7 +170,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err err
 	case mayStay && (pinned || pulled != "" || s.isFresh(old)):
 		return old, nil
 	case s.model.NeverPull:
-		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the system does not have it, and --pull never forbids to ask its registry"))
+		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the deployed system does not have this image, and --pull never forbids pulling it from the registry"))
 	}
 	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the key of a service that does not keep its image
 	if k, ok := s.images[lookup]; ok && s.suits(k) {
@@ -201,7 +201,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err err
 		return old, nil
 	case canDoWithout && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
-		s.note(fmt.Sprintf("warning: %s was not looked up: %v", at, err)) // a deployment without changes shows no plan
+		s.note(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // a deployment without changes shows no plan
 		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
 			at, s.has.Deployed.System))
 		return old, nil
@@ -246,7 +246,7 @@ func unusedSettings(svc *config.Service, original, packed image.Config) (notes [
 			"or deploy with --rebuild once all nodes are upgraded", svc.Name))
 	}
 	if original.RawStopSignal != "" && launch.StopSignal == "" && packed.StopSignal == "" && types.SignalNumber(packed.RawStopSignal) == 0 {
-		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: run { stop_signal = ... } names another one", svc.Name, original.RawStopSignal))
+		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: run { stop_signal = ... } sets another signal", svc.Name, original.RawStopSignal))
 	}
 	return notes
 }

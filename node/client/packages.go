@@ -211,7 +211,7 @@ func downloadError(svc *config.Service, pkg config.Package, err error) error {
 	e := &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("package of service %q: %v", svc.Name, err)}
 	var other *pack.DigestError
 	if errors.As(err, &other) {
-		e.Hint = fmt.Sprintf("If this is the content that you want, write %s#sha256=%s.", pkg.Location, other.Got)
+		e.Hint = fmt.Sprintf("If the downloaded file is the one that you want, write %s#sha256=%s.", pkg.Location, other.Got)
 	}
 	return e
 }
@@ -243,7 +243,7 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Sc
 			return "", err
 		}
 		if left.Load() < before {
-			s.note(asAPIError(err).Message + "; trying to go on from there.")
+			s.note(asAPIError(err).Message + "; trying to resume the upload.")
 			again = s.newRetry(resumePatience)
 		}
 		if !again.wait(ctx) {

@@ -22,7 +22,7 @@ func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, e
 			err = c.passOutput(ctx, d) // after the status, so that a finished job's output is complete
 		}
 		if err != nil && !again.wait(ctx) && ctx.Err() == nil {
-			return api.WatchEvent{}, amended(err, "", "the job goes on; see isonomia status on another node")
+			return api.WatchEvent{}, amended(err, "", "the job keeps running; see isonomia status on another node")
 		}
 		if err != nil || status.Generation < d.Generation {
 			continue
@@ -42,7 +42,7 @@ func runOutcome(status api.Status, job string, generation uint64) (string, error
 		return in.Service == job && in.Run != nil && in.Run.Generation == generation
 	})
 	if i < 0 {
-		return api.OutcomeSuperseded, &api.Error{Code: api.CodeConflict, Where: job, Message: "the run of " + job + " was cut off by another change", Hint: "see isonomia history"}
+		return api.OutcomeSuperseded, &api.Error{Code: api.CodeConflict, Where: job, Message: "the run of " + job + " was interrupted by another change", Hint: "see isonomia history"}
 	}
 	in := status.Instances[i]
 	if in.Run.Outcome != api.RunFailed {

@@ -26,9 +26,9 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	req.NewSecrets = slices.Concat(req.NewSecrets, unset)
 	plan, err = c.API.Plan(ctx, req)
 	if bringsSecrets(plan) && len(unset) > 0 {
-		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and takes them back if it fails: "+strings.Join(unset, ", "))
+		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and reverts them if it fails: "+strings.Join(unset, ", "))
 	} else if len(unset) > 0 {
-		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, which no rollback undoes: "+strings.Join(unset, ", "))
+		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and a rollback does not revert them: "+strings.Join(unset, ", "))
 	}
 	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // the mark is for earlier releases
 	return plan, unset, err
@@ -40,7 +40,7 @@ func bringsSecrets(plan api.Plan) bool { return plan.TakesSecrets && !plan.Empty
 // setSecrets sets the secrets of an approved plan that does not bring them.
 func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
 	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
-		return &api.Error{Code: api.CodeConflict, Message: "this model has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
+		return &api.Error{Code: api.CodeConflict, Message: "this deployment has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
 			Hint: "Deploy it as another system with --system NAME, or add --replace."}
 	}
 	for _, name := range names {

@@ -46,7 +46,7 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 				break
 			}
 			if broken {
-				w.note("The node answers again.")
+				w.note("The node is responding again.")
 			}
 			broken, again = false, w.newRetry(watchPatience)
 			if w.observe(ev) {
@@ -57,10 +57,10 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 			return err
 		}
 		if !broken && ctx.Err() == nil {
-			w.note(asAPIError(err).Message + "; trying again. The deployment goes on without it.")
+			w.note(asAPIError(err).Message + "; trying again. The deployment continues in the cluster.")
 		}
 		if !again.wait(ctx) {
-			return amended(err, "; the deployment goes on without it", "watch from another node: isonomia status --node SOCKET")
+			return amended(err, "; the deployment continues in the cluster", "watch from another node: isonomia status --node SOCKET")
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (w *watcher) adjustmentError() error {
 	if failed.Container == types.Job {
 		return failure(failed, api.CodeFailed, "the job failed", "")
 	}
-	what := fmt.Sprintf("the new instance of %s does not work, and is tried again", failed.Service)
+	what := fmt.Sprintf("the new instance of %s does not work, and is being retried", failed.Service)
 	if slices.ContainsFunc(w.last.Status.Instances, func(in api.Instance) bool { return in.Service == failed.Service && in.Phase == api.PhaseActive }) {
 		what += "; the old instance keeps running"
 	}

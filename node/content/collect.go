@@ -61,7 +61,7 @@ func (c *Store) newestState(ctx context.Context) (*state.State, error) {
 	defer cancel()
 	s, err := c.cfg.Replica.Read(reading)
 	if err != nil {
-		return nil, fmt.Errorf("what is referred to is not certain: %w", err)
+		return nil, fmt.Errorf("cannot determine which packages and snapshots are still in use: %w", err)
 	}
 	return s, nil
 }
@@ -214,7 +214,7 @@ func (c *Store) removeUnless(pkg string, wanted func(s *state.State, node string
 	if gone, err := c.cfg.Move(pkg, aside, inUse); err != nil || !gone {
 		return false, err
 	}
-	c.cfg.Log.Info("removing a package that nothing refers to", "package", pkg)
+	c.cfg.Log.Info("removing a package that is no longer used", "package", pkg)
 	return true, cmp.Or(durable.RemoveAll(aside), c.cfg.Objects.RemoveTree(c.path(pkg))) // only the package's marker file is left
 }
 
@@ -277,7 +277,7 @@ func (c *collector) collectObjects(ctx context.Context, s *state.State) error {
 	}
 	c.kept, c.last = keep, c.now()
 	if removed > 0 {
-		c.cfg.Log.Info("collected objects of packages", "objects", removed, "bytes", bytes)
+		c.cfg.Log.Info("deleted unused objects from the package store", "objects", removed, "bytes", bytes)
 	}
 	return nil
 }

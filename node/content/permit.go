@@ -88,7 +88,7 @@ func (c *Store) permit(ctx context.Context, ids []snapshotstore.ID) error {
 	}) {
 		return err
 	}
-	return &api.Error{Code: api.CodeDenied, Message: c.cfg.Replica.State().NodeName(node) + " is a worker, and has nothing to do with that package"}
+	return &api.Error{Code: api.CodeDenied, Message: c.cfg.Replica.State().NodeName(node) + " is a worker, and runs no service that uses that package"}
 }
 
 func (c *Store) mayHave(ctx context.Context, node string, ids []snapshotstore.ID) (bool, error) {

@@ -32,7 +32,7 @@ func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
 			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a package id", pkg)}
 		}
 		if err := c.Fetch(ctx, id.String()); err != nil {
-			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("package %.12s is not here and cannot be had: %v", pkg, err), Hint: "Deploy again: the missing files are sent then. Packages of old generations give way when a disk fills."}
+			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("package %.12s is not on this node and cannot be fetched from another: %v", pkg, err), Hint: "Deploy again: that uploads the missing files. Packages of old generations are deleted when a disk is nearly full."}
 		}
 	}
 	if len(pkgs) == 0 {
@@ -58,8 +58,8 @@ func (c *Store) copyToOthers(ctx context.Context, trees []string, want int) erro
 		last = err
 	}
 	if last != nil {
-		return &api.Error{Code: api.CodeUnreachable, Message: "no other node could take a copy of the packages: " + last.Error(),
-			Hint: "See isonomia members. A package that only one node has would be lost with it."}
+		return &api.Error{Code: api.CodeUnreachable, Message: "no other node could store a copy of the packages: " + last.Error(),
+			Hint: "See isonomia members. A package that only one node has would be lost if that node fails."}
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (c *Store) holdPackages(ctx context.Context, s *state.State, before holding
 			err := c.Fetch(ctx, pkg)
 			if p.held = err == nil; err != nil && ctx.Err() == nil {
 				if p.pause == 0 {
-					c.cfg.Log.Warn("a package that a voter should hold cannot be fetched", "package", pkg, "err", err)
+					c.cfg.Log.Warn("cannot fetch a package that this node should store as a voting member", "package", pkg, "err", err)
 				}
 				p.pause = min(max(2*p.pause, holdEvery), holdLate)
 				p.next = now.Add(p.pause)

@@ -87,7 +87,7 @@ func (c *Store) sizeOf(pkg snapshotstore.ID) int64 {
 // roomToUnpack lets a package use the services' part of the disk, for its service cannot run without it.
 func (c *Store) roomToUnpack(bytes int64) error {
 	if err := disk.RoomFor(c.cfg.Dir, bytes); disk.IsFull(err) && bytes > budget.Small {
-		return fmt.Errorf("no room to unpack it: %w; see isonomia df, and free some room", err)
+		return fmt.Errorf("not enough disk space to unpack the package: %w; see isonomia df, and free some space", err)
 	}
 	return nil
 }
@@ -245,7 +245,7 @@ func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
 			return err
 		}
 		if !e.hasRoot(old.Tree) {
-			e.tell(old.System, old.Service, freed, "the package of generation %d is deleted here; to go back that far, deploy that version again", old.Generation)
+			e.tell(old.System, old.Service, freed, "the package of generation %d was deleted from this node; to roll back to that generation, deploy that version again", old.Generation)
 		}
 	}
 	return nil
@@ -253,7 +253,7 @@ func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
 
 func (e *evictor) tell(system, service string, freed int64, format string, args ...any) {
 	e.cfg.Emit(api.Event{Kind: api.EventEvicted, System: system, Service: service,
-		Message: fmt.Sprintf("the disk is filling: %s (%s freed)", fmt.Sprintf(format, args...), units.Bytes(freed))})
+		Message: fmt.Sprintf("the disk is filling up: %s (%s freed)", fmt.Sprintf(format, args...), units.Bytes(freed))})
 }
 
 // hasRoot does not count as a use of the tree, as HasTree would.

@@ -99,7 +99,7 @@ func TestWhatWorkersGet(t *testing.T) {
 		return treetest.Put(t, m.cfg.Objects, map[string]string{"run": text, "sub/more": strings.Repeat(text, 100)})
 	}
 	secret, held, own := put("secret"), put("held"), put("own")
-	if err := w.Fetch(t.Context(), secret); err == nil || w.has(t, secret) || !strings.Contains(err.Error(), "has nothing to do with that package") {
+	if err := w.Fetch(t.Context(), secret); err == nil || w.has(t, secret) || !strings.Contains(err.Error(), "runs no service that uses that package") {
 		t.Errorf("a package of others: %v", err)
 	}
 	if err := m.Replicate(t.Context(), []string{held}); err != nil || !w.has(t, held) {

@@ -181,11 +181,11 @@ func (w *Watch) Run(ctx context.Context) error {
 		switch {
 		case is.text == was.text:
 		case is.problem == none:
-			w.cfg.Log.Info("the disk is well again", "was", was.text)
-			w.cfg.Emit(api.Event{Kind: "well", Message: "the disk is healthy again: this node takes new instances. It was: " + was.text})
+			w.cfg.Log.Info("the disk is healthy again", "was", was.text)
+			w.cfg.Emit(api.Event{Kind: "well", Message: "the disk is healthy again: this node accepts new instances. The problem was: " + was.text})
 		default:
-			w.cfg.Log.Warn("the disk is sick: nothing new is placed here", "why", is.text)
-			w.cfg.Emit(api.Event{Kind: "sick", Message: is.text + ": nothing new is placed here, and another node leads"})
+			w.cfg.Log.Warn("the disk is unhealthy: no new instances are placed on this node", "why", is.text)
+			w.cfg.Emit(api.Event{Kind: "sick", Message: is.text + ": no new instances are placed on this node, and another node acts as the leader"})
 		}
 	}
 	return nil

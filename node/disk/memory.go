@@ -35,7 +35,7 @@ func (m *Memory) Find() (string, error) {
 				return
 			}
 		}
-		m.err = errors.Join(errors.New("there is no file system in memory for its secrets: mount a tmpfs on /run or /dev/shm, and start the agent anew"), m.err)
+		m.err = errors.Join(errors.New("there is no in-memory file system for the service's secrets: mount a tmpfs on /run or /dev/shm, and restart the agent"), m.err)
 	})
 	return m.dir, m.err
 }

@@ -78,7 +78,7 @@ func New(cfg Config) *Leader { return &Leader{cfg: cfg} }
 func (l *Leader) Lead(ctx context.Context, term uint64) {
 	l.cfg.Log.Info("leading", "term", term)
 	l.cfg.Emit(api.Event{Kind: "leader", Message: "this node is the leader now"})
-	defer l.cfg.Log.Info("not leading any more", "term", term)
+	defer l.cfg.Log.Info("this node is no longer the leader", "term", term)
 	w := newWatchman(l)
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -153,7 +153,7 @@ func drain(c <-chan struct{}) {
 func (l *Leader) propose(ctx context.Context, cmds []state.Command) (refused string) {
 	groups, err := codec.Group(cmds)
 	if err != nil {
-		l.cfg.Log.Error("a decision cannot be written", "err", err)
+		l.cfg.Log.Error("the leader cannot write a decision to the Raft log", "err", err)
 		return err.Error()
 	}
 	for _, group := range groups {
@@ -186,9 +186,9 @@ func Event(s *state.State, c state.Command) api.Event {
 	case state.MarkDown:
 		return api.Event{Kind: "down", Message: "node " + s.NodeName(c.ID) + " is down: " + c.Why}
 	case state.Fence:
-		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is still down: services with a short lease have stopped there, but others may still be running"}
+		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is still down: services with a short lease have stopped on that node, but others may still be running"}
 	case state.ExpireLeases:
-		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v are over", s.NodeName(c.Node), c.Term)}
+		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v have expired", s.NodeName(c.Node), c.Term)}
 	case state.TakeOver:
 		snap := s.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: plan.GoesOnFrom(s, snap, c.Node) + ", which is down"}
@@ -199,7 +199,7 @@ func Event(s *state.State, c state.Command) api.Event {
 		return api.Event{Kind: "up", Message: "node " + s.NodeName(c.ID) + " is back"}
 	case state.Upgrade:
 		if s.Systems.Len() > 0 { // it is no new cluster
-			return api.Event{Kind: "upgraded", Message: "all members have this release, and its rules hold from now on; \"What changes\" in docs/guides/UPGRADE.md says which. " +
+			return api.Event{Kind: "upgraded", Message: "all members now run this release, so its new behaviour takes effect; see \"What changes\" in docs/guides/UPGRADE.md. " +
 				"If this cluster has no recovery key yet, make one: isonomia recovery-key FILE"}
 		}
 	case state.Begin:

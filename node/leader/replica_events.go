@@ -73,7 +73,7 @@ func whyDropped(s *state.State, component, node string) string {
 		return ""
 	}
 	if state.IsMirror(component) {
-		return ": the model keeps the mirror off that worker, which has had its data"
+		return ": the model does not allow the mirror on that worker node, which has had access to its data"
 	}
-	return ": the model keeps the server off that worker, which has had its data and passwords"
+	return ": the model does not allow the database server on that worker node, which has had access to its data and passwords"
 }

@@ -89,7 +89,7 @@ func (l *Leader) replaceKeys(ctx context.Context, s *state.State, servers []stri
 		what = "the CA and the gossip key were replaced, because a removed node may have known them: unused tokens are no longer valid"
 	}
 	if r := keys.Recovery; r.Node != s.Cluster.Recovery.Node && r.Node != "" {
-		what += "; the recovery key, too: the new one is on " + s.NodeName(r.Node) + ", in recovery.key of its data directory: move it to a safe place outside the cluster"
+		what += "; the recovery key was replaced too, and the new key is on " + s.NodeName(r.Node) + ", in recovery.key of its data directory: move it to a safe place outside the cluster"
 	}
 	l.cfg.Emit(api.Event{Kind: "keys", Message: what})
 	return nil

@@ -32,7 +32,7 @@ var (
 	// ErrNoLeader is the answer to a request for the leader while there is none.
 	ErrNoLeader = &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader at the moment"}
 	// ErrNoRoute is the answer of a node whose version does not know the request.
-	ErrNoRoute = errors.New("its release does not support this request")
+	ErrNoRoute = errors.New("the node's release does not support this request")
 )
 
 // Client asks other nodes.

@@ -60,10 +60,10 @@ func (d Dir) install(seed string, log *slog.Logger) error {
 		if err := os.Rename(d.Raft(), aside); err != nil {
 			return fmt.Errorf("set the raft directory aside: %w", err)
 		}
-		log.Warn("the raft directory is set aside", "as", aside)
+		log.Warn("the old raft directory was renamed, and is no longer used", "as", aside)
 	}
 	if err := os.Rename(seed, d.Raft()); err != nil {
-		return fmt.Errorf("begin with the seeded raft directory: %w", err)
+		return fmt.Errorf("switch to the rebuilt raft directory: %w", err)
 	}
 	return durable.SyncDir(string(d))
 }

@@ -32,7 +32,7 @@ func (r *Rebuilder) Newer(ctx context.Context) *state.State {
 	}
 	s, err := r.knownBy(ctx, from)
 	if err != nil {
-		r.cfg.Log.Warn("fetching a newer State", "from", best.Name, "err", err)
+		r.cfg.Log.Warn("cannot fetch a newer cluster state from another node", "from", best.Name, "err", err)
 		return nil
 	}
 	return s

@@ -105,7 +105,7 @@ func (r *Rebuilder) begin(ctx context.Context, s *state.State, found surveys, re
 // the tokens are gone, for they name the former one. Members know each other by their keys, and get new certificates.
 func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey string) (*state.State, error) {
 	if node, member := s.Nodes.Get(r.cfg.Node); !member || node.Left {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is not a member according to the newest State", r.cfg.Name), Hint: "Run this on a node that is a member."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is not a member according to the newest cluster state", r.cfg.Name), Hint: "Run this on a node that is a member."}
 	}
 	next := *s
 	node := s.Nodes.At(r.cfg.Node)
@@ -135,7 +135,7 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 func (r *Rebuilder) closed(s *state.State, recoveryKey string) (names, services []string, err error) {
 	_, renewed, err := r.cfg.Authority(s.Cluster, recoveryKey)
 	if err != nil {
-		return nil, nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "Give the file of the newest recovery key, or go on without: see isonomia recover --help."}
+		return nil, nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "Give the file of the newest recovery key, or continue without the key: see isonomia recover --help."}
 	}
 	if !renewed {
 		return nil, nil, nil
@@ -155,7 +155,7 @@ func (r *Rebuilder) seedOnce(seed func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seeded {
-		return &api.Error{Code: api.CodeConflict, Message: "this node begins anew already", Hint: "Look again in a moment."}
+		return &api.Error{Code: api.CodeConflict, Message: "this node is already restarting with a rebuilt cluster state", Hint: "Check again in a moment."}
 	}
 	if err := seed(); err != nil {
 		return err
@@ -181,12 +181,12 @@ func (r *Rebuilder) Run(ctx context.Context) error {
 			err = r.seedOnce(func() error { return raftfsm.SeedEmpty(r.cfg.Dir.empty(), seen) })
 		}
 		if err == nil {
-			r.cfg.Log.Warn("the cluster was rebuilt without this node's log: joining it with an empty one", "epoch", seen, "own", own)
-			r.cfg.Emit(api.Event{Kind: "overtaken", Message: fmt.Sprintf("the cluster was rebuilt while this node was out of touch: its raft log, to entry %d, is set aside, and it enters the cluster anew", r.cfg.Replica.LogEnd().Index)})
+			r.cfg.Log.Warn("the cluster was rebuilt without this node's Raft log: the node rejoins with an empty log", "epoch", seen, "own", own)
+			r.cfg.Emit(api.Event{Kind: "overtaken", Message: fmt.Sprintf("the cluster was rebuilt while this node was disconnected: its raft log, up to entry %d, is set aside, and the node rejoins the cluster", r.cfg.Replica.LogEnd().Index)})
 			r.cfg.Restart()
 			return nil
 		}
-		r.cfg.Log.Warn("the cluster was rebuilt without this node's log, and it cannot enter it yet", "err", err)
+		r.cfg.Log.Warn("the cluster was rebuilt without this node's Raft log, and the node cannot rejoin yet", "err", err)
 		wait.For(ctx, 5*time.Second)
 	}
 	return nil

@@ -35,15 +35,15 @@ func planReconstruction(found surveys, from string) (r reconstruction, err error
 	}
 	for _, id := range found.believed() {
 		if v := found[id]; v.End.Epoch > 0 && v.End.Epoch >= best.Epoch { // a log of an earlier epoch is of no use any more
-			return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s still has its raft log, and what is in it is newer than any journal", v.Name),
-				Hint: "Start the other nodes that still have a raft log: a majority of the voters elects a leader by itself. If no majority is left, run isonomia recover."}
+			return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s still has its raft log, which is newer than any node's saved cluster state (journal)", v.Name),
+				Hint: "Start the other nodes that still have a raft log: a majority of the voters elects a leader automatically. If no majority is left, run isonomia recover."}
 		}
 	}
 	switch {
 	case r.source == "" && from != "":
-		return r, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("node %s does not answer, or has no journal", from), Hint: "isonomia reconstruct without --from shows which have one."}
+		return r, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("node %s does not answer, or has no journal", from), Hint: "isonomia reconstruct without --from shows which nodes have a journal."}
 	case r.source == "":
-		return r, &api.Error{Code: api.CodeNotFound, Message: "no node that answers has a journal"}
+		return r, &api.Error{Code: api.CodeNotFound, Message: "no node that answers has a journal (a saved copy of the cluster state)"}
 	}
 	r.Nodes, r.Missing = found.describe(best)
 	for i := range r.Nodes {
@@ -62,7 +62,7 @@ func (r *Rebuilder) Reconstruct(ctx context.Context, req api.ReconstructRequest)
 		return plan.Reconstruction, err
 	}
 	if req.Digest != "" && req.Digest != plan.Digest {
-		return plan.Reconstruction, &api.Error{Code: api.CodeStale, Message: "the chosen journal has changed since it was shown", Hint: "Look again."}
+		return plan.Reconstruction, &api.Error{Code: api.CodeStale, Message: "the chosen journal has changed since it was shown", Hint: "Run the command again to see the new plan."}
 	}
 	s, err := r.knownBy(ctx, plan.source)
 	if err == nil {
@@ -75,7 +75,7 @@ func (r *Rebuilder) Reconstruct(ctx context.Context, req api.ReconstructRequest)
 		return plan.Reconstruction, &api.Error{Code: api.CodeStale, Message: "the journal changed while it was fetched", Hint: "Try again."}
 	}
 	return plan.Reconstruction, r.begin(ctx, s, found, req.RecoveryKey, "reconstructed",
-		fmt.Sprintf("the cluster goes on from the journal of %s, at entry %d; missing: %s", plan.From, plan.Index, strings.Join(plan.Missing, ", ")))
+		fmt.Sprintf("the cluster continues from the journal of %s, at entry %d; missing: %s", plan.From, plan.Index, strings.Join(plan.Missing, ", ")))
 }
 
 // knownBy fetches the newest State that a node knows to be committed.

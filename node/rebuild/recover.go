@@ -59,8 +59,8 @@ func planRecovery(found surveys) (r recovery, err error) {
 		}
 	}
 	if 2*len(have) > len(r.Voters) {
-		return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%d of the %d voters (%s) are there with their logs: that is a majority, which elects a leader by itself", len(have), len(r.Voters), strings.Join(have, ", ")),
-			Hint: "Wait a moment, and see isonomia members; if they cannot reach each other, repair the network; if one is sick, stop its agent first."}
+		return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%d of the %d voters (%s) are up and have their logs: that is a majority, which elects a leader automatically", len(have), len(r.Voters), strings.Join(have, ", ")),
+			Hint: "Wait a moment, and see isonomia members; if the voters cannot reach each other, repair the network; if a voter is unhealthy, stop its agent first."}
 	}
 	r.Nodes, r.Missing = found.describe(r.most)
 	for i := range r.Nodes {
@@ -95,18 +95,18 @@ func (r *Rebuilder) Recover(ctx context.Context, req api.RecoverRequest) (api.Re
 		return plan.Recovery, err
 	}
 	if req.Digest != plan.Digest {
-		return plan.Recovery, &api.Error{Code: api.CodeStale, Message: "the State from which the cluster would go on has changed since it was shown", Hint: "Look again."}
+		return plan.Recovery, &api.Error{Code: api.CodeStale, Message: "the state from which the cluster would continue has changed since it was shown", Hint: "Run the command again to see the new plan."}
 	}
 	return plan.Recovery, r.begin(ctx, s, found, req.RecoveryKey, "recovered",
-		fmt.Sprintf("the cluster goes on from what %s has, at entry %d; voters that are lost: %s", plan.From, plan.Index, strings.Join(plan.Silent, ", ")))
+		fmt.Sprintf("the cluster continues from the state on %s, at entry %d; voters that are lost: %s", plan.From, plan.Index, strings.Join(plan.Silent, ", ")))
 }
 
 // complete fetches the chosen State, and describes it in the plan.
 func (r *Rebuilder) complete(ctx context.Context, plan *recovery) (*state.State, error) {
 	s, through, err := r.tailOf(ctx, plan.log, plan.most.Index, plan.most.Digest)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the log of %s cannot be read: %v", plan.From, err),
-			Hint: fmt.Sprintf("Try again. If it stays so: stop the agent of %s to go on without its log.", plan.From)}
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the raft log of %s cannot be read: %v", plan.From, err),
+			Hint: fmt.Sprintf("Try again. If the error persists, stop the agent of %s to continue without its log.", plan.From)}
 	}
 	if plan.knowsMore(s, through) {
 		if s, err = r.knownBy(ctx, plan.known); err != nil {
@@ -148,7 +148,7 @@ func (r *Rebuilder) tail(at uint64, sum string) (*state.State, bool, error) {
 func (r *Rebuilder) HandleTail(header http.Header, query url.Values) (*state.State, error) {
 	at, err := strconv.ParseUint(query.Get("at"), 10, 64)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeUsage, Message: "at is no index of an entry"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the parameter at is not the index of a log entry"}
 	}
 	s, through, err := r.tail(at, query.Get("digest"))
 	header.Set(throughHeader, strconv.FormatBool(through))

@@ -251,7 +251,7 @@ func (f surveys) later(epoch uint64) string {
 // refuseIfLed returns an error if there is a leader, or if other nodes go on without this one.
 func (f surveys) refuseIfLed() error {
 	if by := f.refusing(); by != "" {
-		return &api.Error{Code: api.CodeConflict, Message: by + " does not accept this node: it was removed from the cluster, which goes on without it",
+		return &api.Error{Code: api.CodeConflict, Message: by + " does not accept this node: this node was removed from the cluster, which continues without it",
 			Hint: "To add this machine again, start it with an empty data directory and a token (isonomia token create on a member)."}
 	}
 	by, leader := f.leader()
@@ -259,7 +259,7 @@ func (f surveys) refuseIfLed() error {
 		return nil
 	}
 	if epoch, _ := f.highestEpoch(); epoch > FirstEpoch {
-		return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": the cluster was rebuilt, and goes on",
+		return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": the cluster was rebuilt, and is running",
 			Hint: "There is nothing more to do. See isonomia members. isonomia events shows when and from what it was rebuilt, and which nodes were missing."}
 	}
 	return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": nothing is lost", Hint: "See isonomia members."}
@@ -270,8 +270,8 @@ func (f surveys) refuseIfLed() error {
 func (f surveys) refuseIfManaged() error {
 	for _, id := range f.ids() {
 		if v := f[id]; v.manager && v.known() {
-			return &api.Error{Code: api.CodeConflict, Message: "this node is a worker, and the manager " + v.Name + " would not follow it",
-				Hint: "Run the command on " + v.Name + ". To go on without that node, stop its agent first."}
+			return &api.Error{Code: api.CodeConflict, Message: "this node is a worker, and the manager " + v.Name + " would not accept a cluster that a worker has rebuilt",
+				Hint: "Run the command on " + v.Name + ". To continue without that node, stop its agent first."}
 		}
 	}
 	return nil

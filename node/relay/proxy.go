@@ -91,7 +91,7 @@ func (r *Relay) serveProxy(ctx context.Context) {
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false)
 	if l, err := plain.Listen(ctx, "tcp", "127.0.0.1:0"); err != nil {
-		r.cfg.Log.Warn("services cannot be reached through the mesh", "err", err)
+		r.cfg.Log.Warn("services cannot be reached through the connections between agents (mesh)", "err", err)
 	} else {
 		r.proxy.mu.Lock()
 		r.proxy.agent = l.Addr().String()

@@ -264,7 +264,7 @@ func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
 	if p.r.Scope == state.PortFixed { // only the keeper can limit a former port to where it is published
 		p.behind = r.cfg.RouteFormer(ctx, p.host, plan.FormerPort{Reservation: p.r, Publish: p.publish}, int(p.socket.Port()))
 		if !p.behind {
-			return nil, errors.New("the keeper cannot open it")
+			return nil, errors.New("the keeper process cannot open the port")
 		}
 		return nil, nil
 	}
@@ -334,7 +334,7 @@ func (r *Relay) reportLimit(target routing.Target) {
 	}
 	for _, of := range sharedPorts(r.cfg.Known().Reservations) {
 		if targetOf(of) == target {
-			r.emit(of, fmt.Sprintf("at its limit: it has its share of the %d connections that a node relays", maxConnections))
+			r.emit(of, fmt.Sprintf("at its limit: the service has used up its share of the %d connections that a node relays", maxConnections))
 		}
 	}
 }

@@ -114,7 +114,7 @@ func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
 		}
 	default:
 		if _, ok := sharing(r.cfg.Known(), r.cfg.Node, to.Target); !ok {
-			return fmt.Errorf("no instance of %s/%s here has a shared port %q", req.system, req.service, req.port)
+			return fmt.Errorf("no instance of %s/%s on this node has a shared port %q", req.system, req.service, req.port)
 		}
 	}
 	from := peerOf(c)

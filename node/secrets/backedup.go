@@ -15,7 +15,7 @@ func ValuesOf(s *state.State, managers [][]byte, r state.InstanceSpec) (map[stri
 		what := purpose(r.System, name, version.Number)
 		value, err := keyring.Decrypt(keyring.Keys(managers).Open(version.Key, what), version.Box, what)
 		if err != nil {
-			return nil, fmt.Errorf("secret %s of %s is missing, or no key of the managers opens it", name, r.Service)
+			return nil, fmt.Errorf("secret %s of %s is missing, or none of the managers' keys can decrypt it", name, r.Service)
 		}
 		values[name] = value
 	}

@@ -45,13 +45,13 @@ func mayConfirm(s *state.State, key trust.RecoveryKey) error {
 	const makeNew = "Make a new key: isonomia recovery-key FILE"
 	switch r := s.Cluster.Recovery; {
 	case s.Version < state.KeysVersion:
-		return &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot record this", Hint: "Upgrade every node first."}
+		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot record this confirmation", Hint: "Upgrade every node first."}
 	case r.Recipient == "":
 		return &api.Error{Code: api.CodeConflict, Message: "this cluster has no recovery key", Hint: makeNew}
 	case key.Recipient == r.Replaced.Recipient:
 		return &api.Error{Code: api.CodeUsage, Message: "that recovery key was replaced, because it had been on a node that was removed", Hint: makeNew}
 	case key.Recipient != r.Recipient:
-		return &api.Error{Code: api.CodeUsage, Message: "that is not this cluster's recovery key, whose public half is " + r.Recipient, Hint: "Is it lost? " + makeNew}
+		return &api.Error{Code: api.CodeUsage, Message: "that is not this cluster's recovery key, whose public key is " + r.Recipient, Hint: "Is it lost? " + makeNew}
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func (v *Vault) SetAll(ctx context.Context, req api.SecretsRequest) ([]api.Secre
 		}
 		return out, err
 	}
-	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("others set secret %s at the same time", strings.Join(state.SortedKeys(req.Values), " or ")), Hint: "Try again."}
+	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("other users were setting secret %s at the same time", strings.Join(state.SortedKeys(req.Values), " or ")), Hint: "Try again."}
 }
 
 // changes returns an answer for each secret, and a command for each whose value differs.
@@ -169,7 +169,7 @@ func hiddenBytes(req api.SecretRequest) string {
 	if what == "" {
 		return ""
 	}
-	return fmt.Sprintf("the value of %s %s, and a secret keeps its bytes. If that is not meant, save it as UTF-8 without a mark and with LF line ends, "+
+	return fmt.Sprintf("the value of %s %s, and a secret is stored byte for byte. If that is not intended, save the value as UTF-8 without a byte order mark and with LF line ends, "+
 		"as dos2unix FILE does, and set it again", req.Name, what)
 }
 
@@ -178,16 +178,16 @@ var plainText = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 func check(s *state.State, req api.SecretRequest) error {
 	switch {
 	case s.Version < 3:
-		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know secrets", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support secrets", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidSecret(req.Name) && !state.IsMadeSecret(req.Name):
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a secret", req.Name), Hint: "Use letters, digits, hyphens and underscores; the first one is a letter."}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid name for a secret", req.Name), Hint: "Use letters, digits, hyphens and underscores; the first character must be a letter."}
 	case len(req.Value) == 0:
-		return &api.Error{Code: api.CodeUsage, Message: "the value is empty", Hint: "Give it on standard input, or with --file FILE."}
+		return &api.Error{Code: api.CodeUsage, Message: "the secret's value is empty", Hint: "Give the value on standard input, or with --file FILE."}
 	case state.IsLogin(req.Name) && !plainText.Match(bytes.TrimRight(req.Value, "\r\n")):
 		return &api.Error{Code: api.CodeUsage, Message: strings.TrimSuffix(fmt.Sprintf("secret %s is part of a URL; %s", req.Name, hiddenBytes(req)), "; "),
 			Hint: "Use letters, digits, hyphens and underscores only."}
 	case len(req.Value) > state.MaxSecret:
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret has at most %d KB, and this has %d", state.MaxSecret>>10, (len(req.Value)+1023)>>10)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret can have at most %d KB, and this value has %d", state.MaxSecret>>10, (len(req.Value)+1023)>>10)}
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (v *Vault) keyOf(what string, version state.SecretVersion) (key []byte, err
 	if key, err = v.keyring().Open(version.Key, what); key != nil || err != nil {
 		return key, err
 	}
-	return nil, errors.New("managers cannot read it any more: set it again")
+	return nil, errors.New("the managers can no longer decrypt the secret: set it again")
 }
 
 func (v *Vault) reveal(system, name string, version state.SecretVersion) ([]byte, error) {
@@ -320,7 +320,7 @@ func (v *Vault) own(system, name string, version state.SecretVersion) ([]byte, e
 	}
 	key, err := v.cfg.Identity.Open(what, version.Readers[v.cfg.Identity.ID])
 	if err != nil {
-		return nil, fmt.Errorf("secret %s cannot be read here yet: %w", name, err)
+		return nil, fmt.Errorf("secret %s cannot be read on this node yet: %w", name, err)
 	}
 	return keyring.Decrypt(key, version.Box, what)
 }

@@ -47,7 +47,7 @@ func TestWhoReadsSecrets(t *testing.T) {
 	r.s.Instances = r.s.Instances.Set(spec.Key, state.Instance{InstanceSpec: spec, Phase: state.Planned})
 	r.s.Specs = r.s.Specs.Set(spec.Key, spec)
 	state.Reindex(r.s)
-	if _, err := user.Open(r.s, spec); err == nil || !strings.Contains(err.Error(), "secret db cannot be read here yet") {
+	if _, err := user.Open(r.s, spec); err == nil || !strings.Contains(err.Error(), "secret db cannot be read on this node yet") {
 		t.Errorf("before it was sealed: %v", err)
 	}
 	keys = [][]byte{bytes.Repeat([]byte{2}, 32), keys[0]} // a manager was removed
@@ -154,7 +154,7 @@ func TestStateKeys(t *testing.T) {
 	if got, err := copies.Key(t.Context(), component); err != nil || *got != *first {
 		t.Errorf("who is to hold a copy: %v", err)
 	}
-	if _, err := other.Key(t.Context(), component); err == nil || !strings.Contains(err.Error(), "nothing to do with the data") {
+	if _, err := other.Key(t.Context(), component); err == nil || !strings.Contains(err.Error(), "not allowed to access the data") {
 		t.Errorf("a node that has no business with it: %v", err)
 	}
 	managers = [][]byte{bytes.Repeat([]byte{2}, 32)} // all were lost, and the recovery key too

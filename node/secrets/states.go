@@ -36,7 +36,7 @@ func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 			s, err = v.cfg.Replica.Wait(ctx, index)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("get the key of the snapshots of %s: %w", component, err)
+			return nil, fmt.Errorf("get the encryption key for the snapshots of %s: %w", component, err)
 		}
 	}
 	if err := v.Use(s); err != nil {
@@ -44,7 +44,7 @@ func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 	}
 	keys := s.Keys.At(component).Keys
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("the snapshots of %s have no key", component)
+		return nil, fmt.Errorf("the snapshots of %s have no encryption key", component)
 	}
 	return v.openState(component, keys[len(keys)-1])
 }
@@ -62,10 +62,10 @@ func (v *Vault) All(component string) (all [][32]byte) {
 func (v *Vault) openState(component string, k state.StateKey) (*[32]byte, error) {
 	key, err := v.cfg.Identity.Open(statePurpose(component, k.Number), k.Readers[v.cfg.Identity.ID])
 	if err == nil && len(key) != 32 {
-		err = errors.New("it has another length")
+		err = errors.New("the key has the wrong length")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the key of the snapshots of %s: %w", component, err)
+		return nil, fmt.Errorf("the encryption key for the snapshots of %s: %w", component, err)
 	}
 	return (*[32]byte)(key), nil
 }
@@ -105,7 +105,7 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	defer v.granting.Unlock()
 	s := v.cfg.Replica.State()
 	if !plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldKey) {
-		return 0, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has nothing to do with the data of %s", s.NodeName(node), component)}
+		return 0, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s is not allowed to access the data of %s", s.NodeName(node), component)}
 	}
 	managers, err := v.cfg.Keys(s.Cluster)
 	if err != nil {

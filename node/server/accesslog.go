@@ -47,18 +47,18 @@ func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error
 	v := r.URL.Query()
 	if q.System, q.Service = systemOf(v.Get("system")), v.Get("service"); v.Get("all") != "" {
 		if q.System = ""; !access.MaySeeAll(r.Context(), s) {
-			return q, &api.Error{Code: api.CodeDenied, Message: "refused: you may see only some systems", Hint: "Name one with --system."}
+			return q, &api.Error{Code: api.CodeDenied, Message: "refused: you have access to only some systems, so you cannot read the access log of all systems", Hint: "Specify a system with --system."}
 		}
 	} else if !s.Systems.Has(q.System) {
 		return q, noIngress(q.System, "")
 	}
 	if text := v.Get("host"); text != "" {
 		if q.Host, err = config.CanonicalHost(text); err != nil {
-			return q, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.100q cannot be a host: %v", text, err)}
+			return q, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.100q is not a valid host name: %v", text, err)}
 		}
 	}
 	if q.Cursors, err = url.ParseQuery(v.Get("after")); err != nil || len(q.Cursors) > 0 && !q.Cursors.Has(cursorBegan) {
-		return q, &api.Error{Code: api.CodeUsage, Message: "after is not the cursor of an earlier answer"}
+		return q, &api.Error{Code: api.CodeUsage, Message: "the parameter after must be the cursor of an earlier response"}
 	}
 	if q.SlowerThan, err = durationParam(r, "slower_than"); err != nil {
 		return q, err
@@ -90,7 +90,7 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	out := mergeAccessLogs(s, q, pages)
 	for id, why := range missing {
 		if !s.Nodes.At(n.id.ID).Server {
-			why = "only a manager may ask it"
+			why = "only a manager node may read its access log"
 		}
 		out.Missing[s.NodeName(id)] = why
 	}
@@ -101,7 +101,7 @@ func mergeAccessLogs(s *state.State, q accessQuery, pages map[string]accessPage)
 	out, all := api.AccessLog{Missing: map[string]string{}}, []api.AccessEntry{}
 	for _, id := range state.SortedKeys(pages) {
 		if pages[id].SlowerThan != q.SlowerThan {
-			out.Missing[s.NodeName(id)] = "its release is too old to select slow requests"
+			out.Missing[s.NodeName(id)] = "the node's release is too old to filter for slow requests"
 			continue
 		}
 		q.Cursors.Set(s.NodeName(id), strconv.FormatInt(int64(pages[id].End), 10))

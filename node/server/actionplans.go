@@ -56,12 +56,12 @@ func drainPlan(s *state.State, req api.DrainRequest, memory plan.MemoryUse, visi
 	case req.Undo && !node.Draining:
 		p.stepf("%s is not drained, so nothing changes.", node.Name)
 	case req.Undo:
-		p.stepf("%s takes instances again. Those that have left it stay where they are.", node.Name)
+		p.stepf("Instances can be placed on %s again. Instances that moved to other nodes do not move back.", node.Name)
 	case node.Draining:
 		p.stepf("%s is drained already.", node.Name)
 	default:
-		p.stepf("%s takes no instances until the drain is undone.", node.Name)
-		p.stepf("Its instances move to other nodes, with their data. Those that may run nowhere else stop.")
+		p.stepf("No instances are placed on %s until the drain is undone.", node.Name)
+		p.stepf("The node's instances move to other nodes, with their data. Instances that cannot run on any other node are stopped.")
 	}
 	return p.ActionPlan, nil
 }
@@ -94,22 +94,22 @@ func (n *Server) previewOf(ctx context.Context, system, service string, preview 
 func snapshotPlan(s *state.State, r state.Instance, frozen func(*state.State, state.Instance) ([]string, bool)) api.ActionPlan {
 	p := newActionPlan("Take a snapshot of %s on %s", r.Service, s.NodeName(r.Node))
 	if snap, _, stored := state.InStore(s, r); stored {
-		p.stepf("Nothing is copied: %s sleeps, and its data are in snapshot %d.", r.Service, snap.Generation)
+		p.stepf("Nothing is copied: %s is sleeping, and its data is already in snapshot %d.", r.Service, snap.Generation)
 		return p.ActionPlan
 	}
 	switch writers, freezes := frozen(s, r); {
 	case r.Phase != state.Active:
-		p.stepf("The data are copied. %s does not run, and does not start meanwhile.", r.Service)
+		p.stepf("The data is copied. %s is not running, and cannot start until the copy is complete.", r.Service)
 	case r.CopiesLive() || freezes && len(writers) == 0:
-		p.stepf("The data are copied while they are in use. Nothing is interrupted.")
+		p.stepf("The data is copied while it is in use. Nothing is interrupted.")
 	case freezes:
-		p.stepf("The data are copied while they are in use.")
-		p.stepf("What has changed meanwhile is copied during a pause of %s. Clients wait.", servicesOf(s, writers))
+		p.stepf("The data is copied while it is in use.")
+		p.stepf("Data that changed during the copy is copied during a pause of %s. Clients wait until the pause ends.", servicesOf(s, writers))
 	default:
-		p.stepf("The data are copied while %s runs.", r.Service)
-		p.stepf("%s stops, what has changed meanwhile is copied, and it starts again.", r.Service)
+		p.stepf("The data is copied while %s runs.", r.Service)
+		p.stepf("%s stops, the data that changed during the copy is copied, and the service starts again.", r.Service)
 	}
-	p.stepf("The copy is kept as a snapshot, unless the newest one has the same data.")
+	p.stepf("The copy is kept as a snapshot, unless the newest snapshot already has the same data.")
 	return p.ActionPlan
 }
 
@@ -146,7 +146,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		return promotionPlan(s, d, req.Force)
 	}
 	r, snap := d.Instance, d.Source
-	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
+	p := newActionPlan("Restore %s from snapshot %d, taken at %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 	p.Generation = snap.Generation
 	p.At = snap.At
 	p.Lost = d.Present == reconcile.LostAlready
@@ -154,7 +154,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		p.warnf("snapshot %d has failed its verification: %s", snap.Generation, snap.Verification.Reason)
 	}
 	if !state.HeldByOther(s, snap, "") {
-		p.warnf("no node that is up is known to have snapshot %d", snap.Generation)
+		p.warnf("none of the nodes that are up is known to have a copy of snapshot %d", snap.Generation)
 	}
 	switch d.Method {
 	case reconcile.RestoreByTakeOver:
@@ -184,11 +184,11 @@ func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 	}
 	if d.Present == reconcile.SavedAlready {
 		present, _, _ := state.InStore(s, r)
-		p.stepf("Its present data stay in snapshot %d.", present.Generation)
+		p.stepf("The service's current data remains available in snapshot %d.", present.Generation)
 	} else {
-		p.stepf("Its present data are saved as a snapshot, as far as they can be read.")
+		p.stepf("The service's current data is saved as a snapshot, as far as it can be read.")
 	}
-	p.stepf("They are replaced with those of snapshot %d. If that fails, they stay as they were.", d.Source.Generation)
+	p.stepf("The data is replaced with the contents of snapshot %d. If the restore fails, the data stays as it was.", d.Source.Generation)
 	if r.Phase != state.Sleeping {
 		p.stepf("The stopped services start again.")
 	}
@@ -197,7 +197,7 @@ func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
 func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force bool) error {
 	r, holder := d.Instance, d.Holder
 	if r.OnMirror() && slices.ContainsFunc(s.Carried(r.Carrier), func(other string) bool { return other != r.CustodyKey() }) {
-		p.warnf("%s starts only once all other data on its mirror are taken over too", r.Service)
+		p.warnf("%s starts only after the data of all other services on its mirrored disk has been taken over too", r.Service)
 	}
 	lease, err := refusalAsAPI(d.Lease(s, force))
 	if err != nil {
@@ -209,13 +209,13 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 	if holder.Down {
 		p.stepf("%s continues on another node from snapshot %d.", r.Service, d.Source.Generation)
 	} else {
-		p.stepf("%s continues on a new mirror from snapshot %d. The disk that does not mount stays on %s until isonomia gc.", r.Service, d.Source.Generation, holder.Name)
+		p.stepf("%s continues on a new mirror from snapshot %d. The old disk, which cannot be mounted, stays on %s until you run isonomia gc.", r.Service, d.Source.Generation, holder.Name)
 	}
 	if d.Present == reconcile.LeftOnHolder {
-		p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
+		p.warnf("the current data is not saved first: what %s wrote after that snapshot stays on that node only", holder.Name)
 	}
 	if d.Heir.Node != "" {
-		p.warnf("the replica on %s has newer data, which are given up too; a take-over that names no snapshot promotes it", s.NodeName(d.Heir.Node))
+		p.warnf("the replica on %s has newer data, which is discarded too; to promote that replica instead, run the take-over without a snapshot number", s.NodeName(d.Heir.Node))
 	}
 	if lease.MayRun {
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)

@@ -41,7 +41,7 @@ func TestActionPlans(t *testing.T) {
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: there is no snapshot")
 	says(restore(api.RestoreRequest{Service: "web"}), "refused: web has no managed state")
 	snap := c.AddSnapshot("db", state.Snapshot{ID: "a"})
-	says(restore(api.RestoreRequest{Service: "db"}), "stop first: web", "are saved", "Action:restart Service:db", "Generation:1")
+	says(restore(api.RestoreRequest{Service: "db"}), "stop first: web", "is saved", "Action:restart Service:db", "Generation:1")
 	c.Judge(c.AddSnapshot("solo", state.Snapshot{ID: "b"}), state.VerdictBad)
 	says(restore(api.RestoreRequest{Service: "solo"}), "refused: snapshot 1")
 	says(restore(api.RestoreRequest{Service: "solo", Generation: 1}), "Warnings:[snapshot 1 has failed", "Plans:[]")
@@ -51,5 +51,5 @@ func TestActionPlans(t *testing.T) {
 	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "refused: no node that is up")
 	snap.Holders = []string{"id-n1", "id-n2"}
 	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)
-	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "nothing is saved first", "Action:move Service:db")
+	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "the current data is not saved first", "Action:move Service:db")
 }

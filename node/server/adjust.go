@@ -24,9 +24,9 @@ func adjustable(s *state.State, system string) (state.Intent, error) {
 	case !ok:
 		return in, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", system), Hint: "See isonomia status."}
 	case s.Version < 3:
-		return in, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know this", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return in, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support this command", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !in.Outcome.Final() && sys.Settled != in.Number && in.Kind != state.KindAuto && !in.KeepsRunning:
-		return in, &api.Error{Code: api.CodeConflict, Message: "a deployment is under way", Hint: "Wait until it has ended, or end it: isonomia abort."}
+		return in, &api.Error{Code: api.CodeConflict, Message: "a deployment of this system is under way", Hint: "Wait until the deployment has finished, or abort it: isonomia abort."}
 	}
 	return in, nil
 }
@@ -76,8 +76,8 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	}
 	namesMirror := req.Services[0] == state.MirrorService && s.Custody.Has(state.MirrorKey(system))
 	if namesMirror && len(req.Services) == 1 && (req.Kind == state.KindStop || req.Kind == state.KindScale) {
-		return change{}, &api.Error{Code: api.CodeUsage, Message: state.MirrorService + " is the disk with the mirrored data, and has no program to " + req.Kind,
-			Hint: "Name a service that uses it. To end the mirror, deploy without that line."}
+		return change{}, &api.Error{Code: api.CodeUsage, Message: state.MirrorService + " is the disk that stores the mirrored data, and has no program to " + req.Kind,
+			Hint: "Specify a service that uses the disk. To stop mirroring, remove the mirror setting and deploy again."}
 	}
 	var p plan.Plan
 	var diags config.Diagnostics
@@ -112,7 +112,7 @@ const maxArgs = 32 << 10
 // planRun runs a job by hand: its instance is replaced by one that runs at once.
 func planRun(s *state.State, system string, req api.PlanRequest) (change, error) {
 	if args := strings.Join(req.Args, " "); len(req.Services) != 1 || len(args) > maxArgs || strings.Contains(args, "\x00") {
-		return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("name one job, with at most %d KB of text as arguments", maxArgs>>10)}
+		return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("specify exactly one job, with at most %d KB of arguments, which must be text", maxArgs>>10)}
 	}
 	name := req.Services[0]
 	in, err := adjustable(s, system)
@@ -131,7 +131,7 @@ func planRun(s *state.State, system string, req api.PlanRequest) (change, error)
 		err = cmp.Or[error](err, &api.Error{Code: api.CodeConflict, Where: name, Message: "no node can run " + name + " now", Hint: "See isonomia members."})
 	}
 	if i := slices.IndexFunc(u.plan.Added, ofJob); i >= 0 && slices.ContainsFunc(u.plan.Added[i+1:], ofJob) {
-		err = &api.Error{Code: api.CodeUsage, Where: name, Message: name + " has several instances, and a run by hand needs one"}
+		err = &api.Error{Code: api.CodeUsage, Where: name, Message: name + " has several instances, and only a job with one instance can be run manually"}
 	}
 	u.draft.Kind, u.draft.Why = state.KindRun, "run "+name
 	return u, err
@@ -142,13 +142,13 @@ func checkRun(r state.Instance) error {
 	name := r.Service
 	switch {
 	case !r.Job && !r.IsJob():
-		return &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "For one command: isonomia run " + name + " -- COMMAND. To start it anew: isonomia restart " + name}
+		return &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is not a job", Hint: "To run a single command: isonomia run " + name + " -- COMMAND. To restart the service: isonomia restart " + name}
 	case r.Halted != "":
 		return halted(name, r.Halted)
 	case r.Moving() && !r.Run.Open(): // its log has nothing to follow
-		return &api.Error{Code: api.CodeConflict, Where: name, Message: fmt.Sprintf("%s is %s its data", name, r.Phase), Hint: "Try again when that has ended; see isonomia status."}
+		return &api.Error{Code: api.CodeConflict, Where: name, Message: fmt.Sprintf("%s is %s its data", name, r.Phase), Hint: "Try again when that operation has finished; see isonomia status."}
 	case r.Phase.Alive() || r.Run.Open():
-		return &api.Error{Code: api.CodeConflict, Where: name, Message: name + " runs already", Hint: "Wait for its end: isonomia logs --follow " + name}
+		return &api.Error{Code: api.CodeConflict, Where: name, Message: name + " is already running", Hint: "Wait until the job has finished: isonomia logs --follow " + name}
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func unscaled(s *state.State, system string, m *config.Model) (warnings []string
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	for _, name := range state.SortedKeys(in.Scaled) {
 		if d := m.Service(name); d != nil && d.Instances != in.Scaled[name] {
-			warnings = append(warnings, fmt.Sprintf("%s was scaled to %d; the model has another number, which counts from now on", name, in.Scaled[name]))
+			warnings = append(warnings, fmt.Sprintf("%s was scaled to %d; the deployed configuration specifies a different number of instances, which applies from now on", name, in.Scaled[name]))
 		}
 	}
 	return warnings
@@ -191,7 +191,7 @@ func restart(s *state.State, in state.Intent, what plan.Restart) (change, error)
 func planReplacement(s *state.State, useless string) (change, error) {
 	r, ok := s.Instances.Get(useless)
 	if !ok || r.Obsolete || r.Phase != state.Active {
-		return change{}, &api.Error{Code: api.CodeConflict, Message: "the instance is being replaced already"}
+		return change{}, &api.Error{Code: api.CodeConflict, Message: "the instance is already being replaced"}
 	}
 	in, err := adjustable(s, r.System)
 	if err != nil {

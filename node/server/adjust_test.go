@@ -14,10 +14,10 @@ func TestRefusedRunNamesWhatTheJobDoes(t *testing.T) {
 		want  string
 	}{
 		{state.Sleeping, state.Run{}, ""},
-		{state.Active, state.Run{}, "report runs already"},
+		{state.Active, state.Run{}, "report is already running"},
 		{state.Saving, state.Run{}, "report is saving its data"},
 		{state.Restoring, state.Run{}, "report is restoring its data"},
-		{state.Restoring, state.Run{Generation: 2}, "report runs already"},
+		{state.Restoring, state.Run{Generation: 2}, "report is already running"},
 	} {
 		var r state.Instance
 		r.Service, r.Job, r.Phase, r.Run = "report", true, c.phase, c.run

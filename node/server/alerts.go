@@ -90,5 +90,5 @@ func (n *Server) maySilence(ctx context.Context, system string) error {
 	if p, known := n.known.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeDenied, Message: "refused: a deployer's silence must name one of the deployer's systems", Hint: "Give --system, or ask an admin."}
+	return &api.Error{Code: api.CodeDenied, Message: "refused: a user with the role deployer can silence alerts only for a system that the user may deploy", Hint: "Give --system, or ask an admin."}
 }

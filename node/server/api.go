@@ -96,10 +96,10 @@ func asError(err error) *api.Error {
 	case errors.As(err, &refused):
 		return &api.Error{Code: codeOf(refused.Result.Code), Message: err.Error()}
 	case errors.Is(err, codec.ErrTooLarge):
-		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v, which has at most %d MiB", err, codec.MaxEntryBytes>>20), Hint: "Send less at once."}
+		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v, which can have at most %d MiB", err, codec.MaxEntryBytes>>20), Hint: "Split the change into smaller requests."}
 	case errors.Is(err, raftfsm.ErrNoQuorum), errors.Is(err, context.DeadlineExceeded):
-		return &api.Error{Code: api.CodeNoQuorum, Message: "no leader answered in time: " + err.Error(),
-			Hint: "See isonomia members; more than half of the voters must be up."}
+		return &api.Error{Code: api.CodeNoQuorum, Message: "no leader of the cluster answered in time: " + err.Error(),
+			Hint: "See isonomia members; more than half of the voting nodes (voters) must be up."}
 	}
 	return &api.Error{Code: api.CodeFailed, Message: err.Error()}
 }
@@ -141,9 +141,9 @@ func decode[T any](r *http.Request) (T, error) {
 	if err := json.Unmarshal(b, &v); err != nil {
 		// The body is not decoded: package access has judged these very bytes.
 		if textfile.IsWide(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
-			err = fmt.Errorf("it %s; send UTF-8 without a mark", textfile.Describe(b))
+			err = fmt.Errorf("it %s; send UTF-8 without a byte order mark", textfile.Describe(b))
 		}
-		return v, &api.Error{Code: api.CodeUsage, Message: "the request is not the JSON expected: " + err.Error()}
+		return v, &api.Error{Code: api.CodeUsage, Message: "the request body is not the expected JSON: " + err.Error()}
 	}
 	return v, nil
 }
@@ -183,7 +183,7 @@ func checkSystem(name string) error {
 	if state.ValidSystem(systemOf(name)) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a system", name), Hint: config.NameHint}
+	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid system name", name), Hint: config.NameHint}
 }
 
 // namesSystems refuses requests whose query has an invalid system name.

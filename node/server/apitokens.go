@@ -38,7 +38,7 @@ func (n *Server) getAPITokens(r *http.Request) (any, error) {
 func checkAPIToken(req api.AccessTokenRequest) error {
 	switch {
 	case !state.ValidSystem(req.Name):
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q cannot be the name of an API token", req.Name), Hint: config.NameHint}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q is not a valid name for an API token", req.Name), Hint: config.NameHint}
 	case !state.IsPersonRole(req.Role) && req.Role != state.RoleMetrics:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %.80q", req.Role), Hint: "Use metrics, reader, deployer or admin."}
 	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
@@ -46,11 +46,11 @@ func checkAPIToken(req api.AccessTokenRequest) error {
 	case req.TTL < 0:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a token cannot be valid for %v", req.TTL)}
 	case len(req.Systems) > maxAPITokenSystems:
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a token names at most %d systems", maxAPITokenSystems)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an API token can be limited to at most %d systems", maxAPITokenSystems)}
 	}
 	for _, system := range req.Systems {
 		if !state.ValidSystem(system) {
-			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q cannot be the name of a system", system), Hint: config.NameHint}
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q is not a valid system name", system), Hint: config.NameHint}
 		}
 	}
 	return nil
@@ -69,7 +69,7 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if s.Version < state.APITokensVersion {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know API tokens", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support API tokens", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	secret, now := api.APITokenPrefix+rand.Text(), time.Now().UTC()
 	t := state.APIToken{ID: access.TokenID(secret), Name: req.Name, Role: req.Role, Systems: req.Systems, Created: now,

@@ -86,7 +86,7 @@ func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/x-tar")
 	stored := func(w io.Writer) error { return n.cfg.States.Export(r.Context(), snap, r.URL.Query().Get("path"), w) }
 	if err := volumes.Export(snap, w, stored); errors.Is(err, archive.ErrNoPath) {
-		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "A path begins at the top of the service's data."})
+		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "Paths are relative to the top directory of the service's data."})
 	} else if err != nil {
 		n.cfg.Log.Warn("sending an archive", "snapshot", id, "err", err)
 		panic(http.ErrAbortHandler)
@@ -145,8 +145,8 @@ func (n *Server) putArchive(r *http.Request) (any, error) {
 func receive(s *state.State, r state.Instance, upload io.Reader, store dumps.Store) (warnings []string, err error) {
 	if !dumps.Takes(r.Spec.Type) {
 		if err = store("", upload); r.Replicates && errors.Is(err, tar.ErrHeader) {
-			err = &api.Error{Code: api.CodeUsage, Message: r.Service + " is a server, and takes only the tar archive of a data directory",
-				Hint: "To import a dump, name the service of its database."}
+			err = &api.Error{Code: api.CodeUsage, Message: r.Service + " is a database server, and can import only a tar archive of a data directory",
+				Hint: "To import a dump, specify the service of the database instead of the server."}
 		}
 		return nil, err
 	}
@@ -233,7 +233,7 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 		case errors.Is(a.Err, errIsDown):
 			why = a.Err.Error()
 		default:
-			why = fmt.Sprintf("it does not answer: %v", a.Err)
+			why = fmt.Sprintf("the node does not answer: %v", a.Err)
 		}
 		all = append(all, api.NodeCheck{Node: n.known.State().NodeName(a.Node), Problems: []string{}, Lost: []string{}, Error: why})
 	}

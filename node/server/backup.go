@@ -123,7 +123,7 @@ func (n *Server) deleteRemote(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), removal); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("remote %s is removed; its backups stay in %s", remote.Name, remote.URL)})
+	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("backup remote %s was removed; its backups remain in %s", remote.Name, remote.URL)})
 	return backup.Describe(remote), nil
 }
 

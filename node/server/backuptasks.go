@@ -79,7 +79,7 @@ func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (n
 	if req.System != "" && !s.Systems.Has(req.System) {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no system %.80q", req.System), Hint: "See isonomia status --all."}
 	}
-	err = &api.Error{Code: api.CodeNotFound, Message: "there is no remote", Hint: "Add one: isonomia backup remote add NAME URL"}
+	err = &api.Error{Code: api.CodeNotFound, Message: "there is no remote to store backups on", Hint: "Add one: isonomia backup remote add NAME URL"}
 	if req.Name != "" {
 		_, err = backup.Named(s, req.Name)
 	}
@@ -165,15 +165,15 @@ func takenSummary(generation uint64, isNew bool) string {
 func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.Instance) api.BackupOutcome {
 	out := api.BackupOutcome{Name: inst.System + "/" + inst.Service}
 	if !s.Custody.Has(inst.CustodyKey()) {
-		out.Summary = "it has not run yet, and has no data"
+		out.Summary = "the service has not run yet, so it has no data"
 		return out
 	}
 	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && s.Policy(inst.System, inst.Service).Every == 0 {
-		out.Summary = "its data are in the snapshot of " + server
+		out.Summary = "the service's data is in the snapshot of " + server
 		return out
 	}
 	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
-		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest; later writes are not in it", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+		out.Summary = fmt.Sprintf("the service is stopped, so its newest snapshot is snapshot %d of %s; later writes are not included", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: whyBackup}
@@ -237,7 +237,7 @@ func (n *Server) awaitTask(ctx context.Context, names []string, task state.Remot
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, &api.Error{Code: api.CodeUnreachable, Message: "stopped waiting; the leader continues the work", Hint: "See isonomia backup remote list."}
+		return nil, &api.Error{Code: api.CodeUnreachable, Message: "stopped waiting for the backup task; the cluster's leader continues it in the background", Hint: "See isonomia backup remote list."}
 	}
-	return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader; the next one continues the work", Hint: "See isonomia members."}
+	return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader; the next leader will continue the backup task", Hint: "See isonomia members."}
 }

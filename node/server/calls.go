@@ -150,7 +150,7 @@ func (n *Server) whyGone(id string) string {
 	case node.Down:
 		return errIsDown.Error()
 	case node.Away > 0:
-		return "its agent is away"
+		return "the node's agent is temporarily stopped"
 	}
 	return ""
 }

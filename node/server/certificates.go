@@ -21,7 +21,7 @@ func (n *Server) newCertificates() *certificates.Manager {
 		Dial: new(net.Dialer).DialContext,
 		Publish: func(ctx context.Context, all routing.Certificates) error {
 			if n.cfg.Network == nil {
-				return errors.New("this node has no proxy")
+				return errors.New("this node has no proxy process")
 			}
 			return n.cfg.Network.SetCertificates(ctx, all)
 		},

@@ -39,11 +39,11 @@ func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, e
 	}
 	switch {
 	case to.Generations != 0 && (to.Generations < state.MinGenerations || to.Generations > state.MaxIntents):
-		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("generations must be between %d and %d", state.MinGenerations, state.MaxIntents)}
+		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the number of generations to keep must be between %d and %d", state.MinGenerations, state.MaxIntents)}
 	case !timing.Valid() && (timing != "" || to.Generations == 0):
-		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no timing %.40q", timing), Hint: "Choose auto, lan or wan."}
+		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is not a valid timing setting", timing), Hint: "Choose auto, lan or wan."}
 	case s.Version < state.SettingsVersion, to.Generations != 0 && s.Version < state.EvictionVersion:
-		return api.Cluster{}, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know settings",
+		return api.Cluster{}, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support cluster settings",
 			Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	if err := n.Propose(ctx, state.Configure{Timing: timing, Generations: to.Generations}); err != nil {

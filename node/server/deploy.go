@@ -73,7 +73,7 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	case state.KindRestart, state.KindStop, state.KindStart, state.KindScale:
 		return planAdjustment(s, system, req)
 	}
-	return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is no kind of change", req.Kind)}
+	return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid kind of change", req.Kind)}
 }
 
 func takesSecrets(s *state.State, req api.PlanRequest) bool {
@@ -83,7 +83,7 @@ func takesSecrets(s *state.State, req api.PlanRequest) bool {
 // planWithSecrets is planChange for a request that may bring secrets.
 func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]state.Schema) (change, error) {
 	if len(req.Secrets) > 0 && !takesSecrets(s, req.PlanRequest) {
-		return change{}, &api.Error{Code: api.CodeUsage, Message: "only a deploy can bring secrets, and only once all nodes are upgraded", Hint: "Set them before, with isonomia secret set NAME."}
+		return change{}, &api.Error{Code: api.CodeUsage, Message: "secrets can be sent only with a deploy, and only after all nodes are upgraded", Hint: "Set the secrets first, with isonomia secret set NAME."}
 	}
 	u, err := planChange(withNewSecrets(s, systemOf(req.System), state.SortedKeys(req.Secrets)), req.PlanRequest, schemas)
 	u.same = u.same && len(req.Secrets) == 0
@@ -264,7 +264,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	jobs := u.plan.Jobs(s)
 	u.plan.StopsBecause(func(c plan.Change) string {
 		if jobs[c.Service] {
-			return "a rollback runs no jobs"
+			return "a rollback does not run jobs"
 		}
 		return c.Reasons[0]
 	})
@@ -275,20 +275,20 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		u.same, u.plan.Warnings = false, append(u.plan.Warnings, plan.DescribeWithdrawn(withdrawn))
 	}
 	if mayMeanUndo && target.Last != undo.Generation {
-		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this also undoes the last deploy that worked. To undo only what the failed one did to the data, add --to %d", undo.Generation))
+		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this rollback also undoes the last successful deploy. To undo only the failed deploy's changes to the data, add --to %d", undo.Generation))
 	}
 	for _, service := range lack {
-		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s keeps the data that it has: there is no snapshot of it from generation %d or before", service, target.Last))
+		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s keeps its current data: there is no snapshot of it from generation %d or before", service, target.Last))
 	}
 	for _, volume := range indirect {
-		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps the data that it has, because no snapshot was taken of it ahead of the change. If a client has migrated them, restore it too")
+		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps its current data, because no snapshot of it was taken before the deployment. If another service has migrated that data, restore it too")
 	}
 	return u, nil
 }
 
 // nothingToReturn is the answer to a rollback with state that would bring no data back.
 func nothingToReturn(target state.Intent, lack []string) error {
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there are no data to roll back for generation %d: since then no service that has or uses managed state has changed", target.Last),
+	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no data to roll back for generation %d: since then, no service that has or uses managed data has changed", target.Last),
 		Hint: "Roll back without --with-state."}
 	if len(lack) > 0 {
 		e.Message = fmt.Sprintf("there is no snapshot of %s from generation %d or before", strings.Join(lack, ", "), target.Last)
@@ -312,9 +312,9 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 	in, ok := s.Intent(system, number)
 	switch {
 	case number == 0 || !ok:
-		return in, &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to go back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
+		return in, &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to roll back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
 	case in.Outcome != state.Settled:
-		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot roll back to generation %d, which did not succeed (%s)", in.Last, in.Outcome), Hint: "Choose one that succeeded from isonomia history."}
+		return in, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("cannot roll back to generation %d, which did not succeed (%s)", in.Last, in.Outcome), Hint: "Choose a generation that succeeded from isonomia history."}
 	}
 	return in, nil
 }
@@ -357,7 +357,7 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 		}
 	}
 	if len(services) > api.MaxExplained {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%d of %d services are explained: name those that you want to know of", api.MaxExplained, len(services)))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("only %d of %d services are explained: specify the services that you are interested in", api.MaxExplained, len(services)))
 		services = services[:api.MaxExplained]
 	}
 	manifest, diags := plan.Compose{State: s, System: u.plan.System, Model: m, Packages: req.Packages, Schemas: u.draft.Schemas, Explain: services, Jobs: plan.JobsRun}.Run()
@@ -434,7 +434,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 		p.Settled = &api.DeployReply{System: p.System, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}
 	}
 	if len(u.strangers) > 0 {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("this model has nothing to do with what runs as system %s, and would stop it; --system NAME deploys it beside that", p.System))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop those services; to run both, deploy under another name with --system NAME", p.System))
 	}
 	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")
@@ -454,7 +454,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if req.Proposal == "" || len(req.Proposal) > 64 {
-		return nil, &api.Error{Code: api.CodeUsage, Message: "a proposal id of 1 to 64 characters is needed"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the request needs a proposal id of 1 to 64 characters"}
 	}
 	n.proposed.Store(&req.PlanRequest, nil)
 	defer n.proposed.Delete(&req.PlanRequest)
@@ -558,14 +558,14 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateProject(ctx, s, req, u.draft.Source)
 	case len(u.strangers) > 0 && !req.Replace:
 		return api.DeployReply{}, &api.Error{Code: api.CodeConflict, Where: system,
-			Message: fmt.Sprintf("this model has nothing to do with what runs as system %s, and would stop it: %s", system, strings.Join(u.strangers, ", ")),
-			Hint:    "To deploy it beside that, give it a name: --system NAME. To replace what runs, add --replace."}
+			Message: fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop these services: %s", system, strings.Join(u.strangers, ", ")),
+			Hint:    "To run both, deploy under another name: --system NAME. To replace the running services, add --replace."}
 	case req.Useless != "":
 		req.By = "isonomia"
 	case req.Base != sys.Generation:
 		return api.DeployReply{}, stale(s, system)
 	case req.Digest != u.plan.Digest:
-		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Message: "the cluster changed since the plan was made", Hint: "Look at a fresh plan."}
+		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Message: "the cluster changed since the plan was made", Hint: "Make a new plan, and review it."}
 	}
 	d := u.draft
 	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
@@ -590,7 +590,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 
 func stale(s *state.State, system string) error {
 	g, _ := s.Generation(system, s.Systems.At(system).Generation)
-	return &api.Error{Code: api.CodeStale, Message: fmt.Sprintf("generation %d was made meanwhile (%s by %s)", g.Number, g.Kind, g.By), Hint: "Look at a fresh plan."}
+	return &api.Error{Code: api.CodeStale, Message: fmt.Sprintf("generation %d was created after this plan was made (%s by %s)", g.Number, g.Kind, g.By), Hint: "Make a new plan, and review it."}
 }
 
 // proposeAll writes begin, parts and commit, in as few log entries as their size allows. It returns the result of

@@ -53,9 +53,9 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.DrainNode{ID: node.ID, On: !req.Undo}); err != nil {
 		return nil, err
 	}
-	what := "is drained, by request"
+	what := "is drained, at a user's request"
 	if req.Undo {
-		what = "takes instances again, by request"
+		what = "accepts instances again, at a user's request"
 	}
 	n.cfg.Emit(api.Event{Kind: "drain", Message: "node " + node.Name + " " + what})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
@@ -75,7 +75,7 @@ func decideDrain(s *state.State, req api.DrainRequest, visible func(system strin
 		if err := plan.CheckSwitchovers(ParseModel, then, system, node.ID); err != nil {
 			hint := "Install the same PostgreSQL on another node with the same operating system."
 			if s.Replication.At(state.MirrorKey(system)).Primary == node.ID {
-				hint = "Bring back the node with the replica, or add a node that may have these data."
+				hint = "Bring the node with the replica back online, or add a node that is allowed to store this data."
 			}
 			return node, nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: hint}
 		}
@@ -111,7 +111,7 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	case node.Left:
 		return api.Node{ID: node.ID, Name: node.Name}, nil
 	case node.Down:
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is down", node.Name), Hint: fmt.Sprintf("It cannot leave by itself: isonomia remove %s.", node.Name)}
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is down", node.Name), Hint: fmt.Sprintf("A node that is down cannot leave the cluster. Remove it instead: isonomia remove %s.", node.Name)}
 	}
 	if why := plan.MayLeave(ParseModel, s, node.ID); why != "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
@@ -120,7 +120,7 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.Leave{ID: node.ID, Epoch: node.Epoch}); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "left", Message: "node " + node.Name + " has left, by request"})
+	n.cfg.Emit(api.Event{Kind: "left", Message: "node " + node.Name + " has left the cluster, at a user's request"})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
 }
 
@@ -135,7 +135,7 @@ func (n *Server) storeUnused(ctx context.Context, name string) error {
 		system, service, _ := state.SplitCustodyKey(component)
 		stays := &api.Error{Code: api.CodeConflict, Where: service,
 			Message: fmt.Sprintf("node %s cannot leave: it has the data of %s (system %s), which is not deployed", node.Name, service, system),
-			Hint: fmt.Sprintf("Deploy it again, so that its data move. Or delete them with isonomia gc --system %s, which keeps a last snapshot. "+
+			Hint: fmt.Sprintf("Deploy the service again, so that its data moves to another node. Or delete the data with isonomia gc --system %s, which keeps a last snapshot. "+
 				"Then repeat isonomia leave %s; the node stays drained.", system, node.Name)}
 		if !s.CanStoreUnused(component) {
 			return stays
@@ -145,8 +145,8 @@ func (n *Server) storeUnused(ctx context.Context, name string) error {
 			return err
 		}
 		if err != nil {
-			stays.Message += fmt.Sprintf(", and they could not be saved: %v", err)
-			stays.Hint = fmt.Sprintf("Correct that, and repeat isonomia leave %s; the node stays drained. isonomia remove %[1]s gives up what no other node has.", node.Name)
+			stays.Message += fmt.Sprintf(", and the data could not be saved: %v", err)
+			stays.Hint = fmt.Sprintf("Fix that error, and repeat isonomia leave %s; the node stays drained. isonomia remove %[1]s discards any data that no other node has.", node.Name)
 			return stays
 		}
 	}

@@ -21,9 +21,9 @@ func (n *deploys) checkEvicted(ctx context.Context, s *state.State, u *change) e
 	services := slices.DeleteFunc(state.SortedKeys(target.Packages), func(name string) bool { return !slices.Contains(lacking, target.Packages[name]) })
 	what := fmt.Sprintf("the package or image that %s had in generation %d", strings.Join(services, ", "), target.Last)
 	if len(silent) > 0 {
-		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s is on no node that answers; unless %s has it, deploy that version again", what, strings.Join(silent, " or ")))
+		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s was not found on any node that responds; unless %s has it, deploy that version again", what, strings.Join(silent, " or ")))
 		return nil
 	}
-	return &api.Error{Code: api.CodeNotFound, Message: what + " is on no node that is up: old ones are evicted when a disk fills",
+	return &api.Error{Code: api.CodeNotFound, Message: what + " is on no node that is up: old packages and images are deleted when a disk is nearly full",
 		Hint: "Nothing was stopped. Deploy that version again, or choose a later generation from isonomia history."}
 }

@@ -133,13 +133,13 @@ func findInstance(s *state.State, here string, req api.ExecRequest, fits func(st
 
 // notActive says why none of the instances takes a command.
 func notActive(req api.ExecRequest, instances []state.Instance) error {
-	why, hint := "does not run at the moment", "See isonomia status."
+	why, hint := "is not running at the moment", "See isonomia status."
 	for _, r := range instances {
 		if r.Phase == state.Sleeping {
-			hint = "It sleeps: connect to it, and it starts."
+			hint = "The service is sleeping. It starts when a client connects to it."
 		}
 		if r.Phase == state.Starting && !r.Job && !r.IsJob() {
-			why, hint = "is still starting", "Try again once it is ready. To see why it is not: isonomia status, and isonomia logs "+r.Service
+			why, hint = "is still starting", "Try again when the service is ready. To see why it is not ready: isonomia status, and isonomia logs "+r.Service
 		}
 	}
 	return &api.Error{Code: api.CodeConflict, Where: req.Service, Message: api.InstanceLabel(req.Service, req.Index) + " " + why, Hint: hint}

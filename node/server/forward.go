@@ -53,7 +53,7 @@ func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.For
 	if err != nil {
 		return err
 	}
-	err = &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: req.Service + " does not run at the moment", Hint: "See isonomia status."}
+	err = &api.Error{Code: api.CodeUnreachable, Where: req.Service, Message: req.Service + " is not running at the moment", Hint: "See isonomia status."}
 	for _, inst := range all {
 		if inst.Halted != "" && !inst.Obsolete {
 			return halted(inst.Service, inst.Halted)
@@ -83,7 +83,7 @@ func (n *Server) forwardHere(ctx context.Context, w http.ResponseWriter, r *http
 		return err
 	}
 	if len(ports) > 1 {
-		return &api.Error{Code: api.CodeUsage, Where: inst.Service, Message: inst.Service + " has several ports: name one"}
+		return &api.Error{Code: api.CodeUsage, Where: inst.Service, Message: inst.Service + " has several ports: specify which port to forward"}
 	}
 	conn, err := n.dialPort(ctx, inst, ports[0])
 	if err != nil {

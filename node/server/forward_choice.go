@@ -76,7 +76,7 @@ func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort
 	}
 	hint := "It has " + cmp.Or(strings.Join(known, ", "), "none in its model") + "."
 	if inContainer {
-		hint += fmt.Sprintf(" In a container, any other can be named by its number: isonomia port-forward %s NUMBER", r.Service)
+		hint += fmt.Sprintf(" For a container, you can also specify any other port by its number: isonomia port-forward %s NUMBER", r.Service)
 	}
 	return nil, &api.Error{Code: api.CodeNotFound, Where: r.Service, Message: strings.TrimSpace(fmt.Sprintf("%s has no TCP port %.80s", r.Service, asked)), Hint: hint}
 }

@@ -23,7 +23,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 	}
 	req.System = systemOf(req.System)
 	if req.Keep != nil && *req.Keep < 0 {
-		return nil, &api.Error{Code: api.CodeUsage, Message: "a number of snapshots to keep cannot be negative"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the number of snapshots to keep cannot be negative"}
 	}
 	if access.Node(r.Context()) != "" {
 		return n.collectHere(r.Context(), req)
@@ -63,8 +63,8 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 	for _, name := range req.Services {
 		if !slices.Contains(known, name) {
 			slices.Sort(known)
-			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no service %q in system %q, and nothing is left of one", name, req.System),
-				Hint: suggest.WayOut(name, slices.Compact(known), "Nothing is deployed in that system, and no data of earlier services are left.")}
+			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no service %q in system %q, and no data remains from a service of that name", name, req.System),
+				Hint: suggest.WayOut(name, slices.Compact(known), "Nothing is deployed in that system, and no data remains from earlier services.")}
 		}
 	}
 	return nil
@@ -91,9 +91,9 @@ func (n *Server) forgetLost(ctx context.Context, req api.GCRequest, asked plan.C
 	s := n.known.State()
 	for _, component := range asked.Forgets(s) {
 		held := s.Custody.At(component)
-		c := api.CollectedState{Node: s.NodeName(held.LostWith), Why: "they were lost with that node, and a new deployment will start empty"}
+		c := api.CollectedState{Node: s.NodeName(held.LostWith), Why: "the data was lost with that node, and a new deployment will start empty"}
 		if s.IsOnlyStored(component) {
-			c = api.CollectedState{Node: "no node", Why: "it is not deployed", Last: true}
+			c = api.CollectedState{Node: "no node", Why: "the service is not deployed", Last: true}
 		}
 		_, c.Service, c.Container = state.SplitCustodyKey(component)
 		if !req.Planned.Allows(c) {
@@ -171,7 +171,7 @@ func sparedStrays(s *state.State, req api.GCRequest, dropped []api.DroppedSnapsh
 		goes := slices.ContainsFunc(dropped, func(x api.DroppedSnapshot) bool { return x.ID == snap.ID && x.Generation == snap.Generation })
 		if isAsked && !goes && plan.HasLostWrites(s, snap) {
 			kept = append(kept, api.KeptCopy{Service: snap.Service, Container: snap.Container,
-				Why: fmt.Sprintf("stray snapshot %d has writes that the service lacks, and that problem is still open", snap.Generation)})
+				Why: fmt.Sprintf("stray snapshot %d contains writes that are missing from the service's current data, and that problem is not resolved yet", snap.Generation)})
 		}
 	}
 	return kept

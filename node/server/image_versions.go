@@ -31,7 +31,7 @@ func (n *Server) checkImages(ctx context.Context, req api.CheckImagesRequest) ([
 	case len(images) == 0:
 		return images, nil
 	case n.cfg.CheckImages == nil:
-		return nil, &api.Error{Code: api.CodeFailed, Message: "this node cannot ask registries", Hint: "Run isonomia images on your own machine."}
+		return nil, &api.Error{Code: api.CodeFailed, Message: "this node cannot query image registries", Hint: "Run isonomia images on your own machine."}
 	}
 	n.cfg.CheckImages(ctx, images, func(name string) []byte {
 		secret, _ := n.door.reveal(ctx, api.SecretRequest{System: system, Name: name}) // without a login, the check says how to set one

@@ -28,7 +28,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if len(req.Layers) > image.MaxLayers {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d layers at once", image.MaxLayers)}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a request can list at most %d image layers", image.MaxLayers)}
 	}
 	req.System = cmp.Or(req.System, api.DefaultSystem)
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))

@@ -66,7 +66,7 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 	case !state.ValidSystem(snap.System) || !state.ValidName(snap.Service) || !importSource.MatchString(req.Source):
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an import needs the names of a system and a service, and 16 to 64 hexadecimal digits as its source"}
 	case s.Version < state.NodePathsVersion:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "not all nodes support imports yet", Hint: "Upgrade them: isonomia members shows their versions."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: "not all nodes support imports yet", Hint: "Upgrade the nodes: isonomia members shows their versions."}
 	}
 	if u := n.imports.Find(snap.CustodyKey(), req.Source); u != nil {
 		return api.Import{Received: u.Received()}, nil
@@ -121,10 +121,10 @@ func (n *Server) importError(err error) error {
 	case errors.Is(err, resumable.ErrBroken):
 		return &api.Error{Code: api.CodeStale, Message: err.Error(), Hint: "Run the command again."}
 	case disk.IsFull(err):
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data do not fit on %s: %v", n.cfg.Name, err),
-			Hint: "Free some room, as isonomia df shows, or mount the data as a path of the node."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data does not fit on the disk of %s: %v", n.cfg.Name, err),
+			Hint: "Free some disk space (see isonomia df), or bind-mount the data from a directory on the node."}
 	case errors.Is(err, tar.ErrHeader), errors.Is(err, io.ErrUnexpectedEOF):
-		return &api.Error{Code: api.CodeUsage, Message: "it is no tar archive, or only a part of one"}
+		return &api.Error{Code: api.CodeUsage, Message: "the upload is not a tar archive, or is incomplete"}
 	case errors.Is(err, snapshotstore.ErrTar), errors.As(err, new(*snapshotstore.EntryError)):
 		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}

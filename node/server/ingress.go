@@ -66,10 +66,10 @@ func certificatesOf(in state.Ingress, byHost map[string]api.Certificate) []api.C
 func listenFault(in state.Ingress, p health.Proxy) string {
 	listens := p.HTTP != 0 && (p.HTTPS != 0 || in.TLS.Mode == state.TLSOff)
 	if ports := state.SortedKeys(p.Unbound); len(ports) > 0 && (!listens || in.TLS.Mode != state.TLSOff) {
-		return fmt.Sprintf("it cannot listen on port %.20s: %.500s", ports[0], p.Unbound[ports[0]])
+		return fmt.Sprintf("the ingress cannot listen on port %.20s: %.500s", ports[0], p.Unbound[ports[0]])
 	}
 	if p.Fault == "" && !listens {
-		return "it does not listen yet"
+		return "the ingress does not listen yet"
 	}
 	return fmt.Sprintf("%.500s", p.Fault)
 }

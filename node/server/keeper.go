@@ -36,7 +36,7 @@ func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest
 	case node.ID != n.id.ID:
 		out, err = rpc.Ask(ctx, callUpgradeKeeper, n.cfg.Peers, node.ID, req)
 		if api.CodeOf(err) == api.CodeNotFound {
-			err = &api.Error{Code: api.CodeConflict, Message: "the agent of " + node.Name + " runs an earlier release", Hint: "Upgrade its program first."}
+			err = &api.Error{Code: api.CodeConflict, Message: "the agent of " + node.Name + " runs an earlier release", Hint: "Upgrade the isonomia binary on that node first."}
 		}
 		return out, err
 	}

@@ -56,8 +56,8 @@ func (k *knowledge) isStale() bool { return k.fsm.Leader() == "" || k.fsm.Err() 
 // knowsNothing reports whether the node has nothing to tell: neither a State nor a fault of its own.
 func (k *knowledge) knowsNothing() bool { return k.State().Cluster.ID == "" && k.fsm.Err() == nil }
 
-var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no journal, and no leader has told it",
-	Hint: "Start more than half of the voters, or ask another node."}
+var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no saved copy (journal), and has not heard from a leader",
+	Hint: "Start more than half of the voting nodes (voters), or ask another node."}
 
 // query is handle for a list that is read from the local State. A list cannot say how sure it is, so a header does.
 func (k *knowledge) query(answer func(*http.Request) (any, error)) http.HandlerFunc {

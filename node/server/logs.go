@@ -45,7 +45,7 @@ func parseLogQuery(r *http.Request) (logQuery, error) {
 		return q, err
 	}
 	if q.follow && !q.until.IsZero() {
-		return q, &api.Error{Code: api.CodeUsage, Message: "until does not go with follow"}
+		return q, &api.Error{Code: api.CodeUsage, Message: "the options until and follow cannot be used together"}
 	}
 	if q.grep = v.Get("grep"); q.grep != "" {
 		if q.pattern, err = api.CompileGrep(q.grep); err != nil {
@@ -145,7 +145,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	switch err := sendAll(out, all); {
 	case err != nil: // the client has gone
 	case len(missing) > 0: // too late for the header
-		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the lines from " + strings.Join(missing, ", ") + " broke off", Hint: "Try again."}})
+		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the log stream from " + strings.Join(missing, ", ") + " was interrupted", Hint: "Try again."}})
 	case q.follow:
 		n.followLogs(ctx, out, q, seen)
 	}
@@ -166,7 +166,7 @@ func (n *streams) knowsService(ctx context.Context, q logQuery) error {
 	}
 	hint := config.Suggestion(q.service, serviceNames(s, q.system))
 	if !s.Systems.Has(q.system) {
-		hint = fmt.Sprintf("Nothing is deployed as system %s. Name another with --system.", q.system)
+		hint = fmt.Sprintf("Nothing is deployed as system %s. Specify another system with --system.", q.system)
 	}
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service %q is or was deployed", q.service), Hint: hint}
 }
@@ -176,7 +176,7 @@ func (n *streams) hasOwnLog(ctx context.Context, q logQuery) error {
 	if filepath.Base(q.service) == q.service && filepath.IsLocal(q.service) && n.readLines(ctx, q, 1, func(api.LogLine) bool { return true }) > 0 {
 		return nil
 	}
-	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node knows no service %q, and has no leader to ask", q.service), Hint: "See isonomia status --stale."}
+	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node knows no service %q, and cannot reach the cluster's leader to check", q.service), Hint: "See isonomia status --stale."}
 }
 
 func serviceNames(s *state.State, system string) []string {

@@ -31,7 +31,7 @@ func (n *streams) knowsServices(ctx context.Context, q logQuery) error {
 		if n.known.State().Systems.Has(q.system) || n.known.fsm.Leader() == "" {
 			return nil
 		}
-		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Name another with --system; isonomia status lists them."}
+		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Specify another system with --system; isonomia status lists the systems."}
 	}
 	for service := range strings.SplitSeq(q.service, ",") {
 		if err := n.knowsService(ctx, q.of(service)); err != nil {

@@ -22,7 +22,7 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	req.System = systemOf(req.System)
 	out := api.Salvage{Losses: []string{}, Files: []api.SalvagedFile{}, Generation: req.Generation}
 	if req.Dismiss && len(req.Paths) > 0 {
-		return out, &api.Error{Code: api.CodeUsage, Message: "a request either brings files back or dismisses their loss", Hint: "Do one after the other."}
+		return out, &api.Error{Code: api.CodeUsage, Message: "one request cannot both recover files and dismiss their loss", Hint: "Send two separate requests."}
 	}
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
@@ -43,8 +43,8 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	case req.Dismiss:
 		return out, n.dismiss(ctx, req, losses)
 	case out.Generation == 0 && len(req.Paths) > 0:
-		return out, &api.Error{Code: api.CodeNotFound, Message: "no take-over has left a saved copy of " + req.Service,
-			Hint: "To take files from another snapshot, give its number: see isonomia snapshots " + req.Service + "."}
+		return out, &api.Error{Code: api.CodeNotFound, Message: "no take-over (failover to a snapshot) has left a saved copy of the old data of " + req.Service,
+			Hint: "To recover files from another snapshot, give its number: see isonomia snapshots " + req.Service + "."}
 	case out.Generation == 0:
 		return out, nil
 	}
@@ -85,8 +85,8 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 	return rpc.On(ctx, callSalvage, n.nodes, r.Node, req, func(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
 		out, err := n.cfg.Agent.Salvage(ctx, r, baseOf(s, stray), stray, req.Paths)
 		if out.Whole && len(req.Paths) > 0 {
-			err = &api.Error{Code: api.CodeConflict, Message: "single files would damage the data of " + r.Service,
-				Hint: fmt.Sprintf("Take the whole copy out, and load it elsewhere: isonomia snapshots export %s@%d", r.Service, stray.Generation)}
+			err = &api.Error{Code: api.CodeConflict, Message: "recovering individual files would damage the data of " + r.Service,
+				Hint: fmt.Sprintf("Export the whole snapshot, and load it elsewhere: isonomia snapshots export %s@%d", r.Service, stray.Generation)}
 		}
 		return out, err
 	})
@@ -127,11 +127,11 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		if err := n.startEmpty(r, s, component); err != nil {
 			return nil, err
 		}
-		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "it starts empty, by request"})
+		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "the service starts with empty data, at a user's request"})
 		return p, nil
 	}
-	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s has no service %q whose data are lost", req.System, req.Service),
-		Hint: "Data count as lost once their node is removed, and no copy is being loaded. See isonomia status."}
+	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s has no service %q whose data is lost", req.System, req.Service),
+		Hint: "Data is treated as lost only when its node has been removed and no snapshot is being restored. See isonomia status."}
 }
 
 func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (err error) {
@@ -147,11 +147,11 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.whyDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
 		if a.Err != nil && plan.Hosts(s, a.Node, component) {
-			return fmt.Errorf("ask %s for an old copy of %s: %w", s.NodeName(a.Node), service, a.Err)
+			return fmt.Errorf("check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
 		}
 		for _, old := range a.Value.States {
 			if old.Error != "" {
-				return fmt.Errorf("the old copy of %s on %s is in the way: %s", service, old.Node, old.Error)
+				return fmt.Errorf("the old data of %s on %s prevents an empty start: %s", service, old.Node, old.Error)
 			}
 		}
 	}
@@ -161,11 +161,11 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 func emptyPlan(s *state.State, component string) api.ActionPlan {
 	_, service, _ := state.SplitCustodyKey(component)
 	p := newActionPlan("Start %s without data", service)
-	p.stepf("Its old copies on other nodes become stray snapshots.")
-	p.stepf("%s starts as if it were new. New snapshots and backups have those data, and older ones expire as usual.", service)
+	p.stepf("The service's old data on other nodes is saved as stray snapshots, which are never restored automatically.")
+	p.stepf("%s starts as if it were new. New snapshots and backups contain the new data, and older ones expire as usual.", service)
 	for _, x := range s.Copies(component) {
 		if x.Snapshot.ID != "" {
-			p.warnf("%s still has its snapshot %d, of %s", cmp.Or(s.NodeName(x.Node), "remote "+x.Remote), x.Snapshot.Generation, x.At.UTC().Format(time.RFC3339))
+			p.warnf("%s still has its snapshot %d, taken at %s", cmp.Or(s.NodeName(x.Node), "remote "+x.Remote), x.Snapshot.Generation, x.At.UTC().Format(time.RFC3339))
 		}
 	}
 	return p.ActionPlan

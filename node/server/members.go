@@ -136,18 +136,18 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 		return fault
 	}
 	if node.Removed {
-		return "its exclusive services start elsewhere when its last lease is over"
+		return "the node's exclusive services start on other nodes when its last lease has expired"
 	}
 	if node.StateMax < n.known.State().Version {
 		return "node " + node.Name + " must be upgraded"
 	}
 	switch {
 	case node.Off:
-		return "it was switched off, and its services stopped before"
+		return "the node was switched off after it had stopped its services"
 	case node.Away > 0:
-		return "its services go on; its agent is to be back by " + node.BackBy.Local().Format(time.TimeOnly)
+		return "the node's services keep running; its agent is expected back by " + node.BackBy.Local().Format(time.TimeOnly)
 	case node.Fenced:
-		return "down: services with a short lease have stopped there, but others may still be running"
+		return "down: services with a short lease have stopped on this node, but others may still be running"
 	}
 	return n.sickness(node)
 }
@@ -178,7 +178,7 @@ func (n *members) noLeader() string {
 	if n.fsm.Leader() != "" {
 		return ""
 	}
-	return "no leader: nothing can be changed until one is elected, for which more than half of the voters must be up; if they are lost for good: isonomia recover"
+	return "no leader: nothing can be changed until a leader is elected, which requires more than half of the voters to be up; if the voters are permanently lost, run isonomia recover"
 }
 
 // fewNodes explains what too few nodes mean.
@@ -191,9 +191,9 @@ func fewNodes(s *state.State) string {
 	}
 	switch {
 	case up == 1:
-		return "one node: no failover, and decisions are stored on one disk only"
+		return "one node: no failover, and the cluster state is stored on one disk only"
 	case up == 2:
-		return "two nodes: no failover, and decisions are stored on one disk only; while the voter is away nothing can be changed, and services with a lease stop on the other node; if the voter is lost: isonomia recover there"
+		return "two nodes: no failover, and the cluster state is stored on one disk only; while the voting node is down, nothing can be changed, and services with a lease stop on the other node; if the voting node is lost, run isonomia recover on the other node"
 	}
 	return ""
 }
@@ -203,11 +203,11 @@ func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
 	var out []string
 	for id, node := range s.Nodes.All() {
 		if fault := n.faultOf(node, gossip[id]); fault != "" && id != n.id.ID {
-			out = append(out, node.Name+" no longer applies the log: "+fault)
+			out = append(out, node.Name+" no longer applies the cluster's Raft log: "+fault)
 		}
 	}
 	if err := n.fsm.Err(); err != nil {
-		out = append(out, "this node no longer applies the log: "+err.Error())
+		out = append(out, "this node no longer applies the cluster's Raft log: "+err.Error())
 	}
 	return strings.Join(out, "; ")
 }

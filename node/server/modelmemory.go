@@ -29,7 +29,7 @@ func checkMemory(files map[string][]byte, available func() int64) error {
 	if have := available(); need > have {
 		return &api.Error{Code: api.CodeFailed,
 			Message: fmt.Sprintf("reading this model may take %d MiB of memory, and the node or its leader has %d MiB available", need>>20, have>>20),
-			Hint:    "Put data into packages, or split the model into several systems."}
+			Hint:    "Move large data from the model into packages, or split the model into several systems."}
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func checkNeighbours(ctx context.Context, s *state.State, p *plan.Plan) error {
 	for _, j := range p.Joinings(s) {
 		if j.Owner != p.System && (foreign(j.Owner) || slices.ContainsFunc(j.Systems, foreign)) {
 			return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: the network %s belongs to a system that you may not deploy", j.Network),
-				Hint: "Have somebody who may deploy all its systems deploy this once."}
+				Hint: "Ask a user who may deploy all systems on that network to run this deployment once."}
 		}
 	}
 	return nil

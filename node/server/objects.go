@@ -18,7 +18,7 @@ func (n *Server) postMissing(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if len(req.IDs) > maxMissing {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d ids at once", maxMissing)}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a request can list at most %d object ids", maxMissing)}
 	}
 	ids, err := parseIDs(req.IDs)
 	if err != nil {

@@ -28,7 +28,7 @@ func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRe
 		case problem.Fatal:
 			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint}
 		case problem.Abandons && !req.AbandonVolumes:
-			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint + " To go on without them, add --abandon-volumes, which deletes nothing."}
+			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint + " To continue without that data, add --abandon-volumes, which deletes nothing."}
 		case problem.Text != "":
 			p.Warnings = append(p.Warnings, problem.Text+". "+problem.Hint)
 		}

@@ -146,7 +146,7 @@ func (n *Server) ServeSnapshots(ctx context.Context) {
 		writeError(w, &api.Error{Code: api.CodeUnreachable, Message: n.cfg.Name + " is shutting down"})
 	}
 	if err := n.serveCalls(ctx, handlers, http.HandlerFunc(stopped)); err != nil {
-		n.cfg.Log.Warn("serving the last snapshots", "err", err)
+		n.cfg.Log.Warn("cannot serve the final snapshots to other nodes during shutdown", "err", err)
 	}
 }
 
@@ -191,7 +191,7 @@ func (n *Server) refuseBarred(h http.Handler) http.Handler {
 // takeObjects puts objects into the store that the node with custody of a state sends, if that is to come here.
 func (n *Server) takeObjects(w http.ResponseWriter, r *http.Request) {
 	s, component := n.fsm.State(), r.URL.Query().Get("of")
-	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the state of %s does not come here from %s", component, s.NodeName(access.Node(r.Context())))})
+	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("this node does not expect to receive the data of %s from %s", component, s.NodeName(access.Node(r.Context())))})
 	for _, inst := range s.Instances.Prefix(n.id.ID + "/") {
 		if inst.CustodyKey() == component && !inst.Obsolete && s.Custody.At(component).Node == access.Node(r.Context()) {
 			err = n.cfg.States.Take(r.Context(), s, component, r.Body)
@@ -221,7 +221,7 @@ func (n *Server) sendState(get func(http.Header, url.Values) (*state.State, erro
 
 func (n *Server) handleSign(_ context.Context, key []byte) ([]byte, error) {
 	if len(key) != ed25519.PublicKeySize {
-		return nil, errors.New("that is no key")
+		return nil, errors.New("the request does not contain a valid key")
 	}
 	return n.cfg.Upkeep.SignHere(key)
 }
@@ -237,7 +237,7 @@ func (n *Server) handlePromise(ctx context.Context, component rpc.Text) (rpc.Non
 // handleAnnounce proposes the announcement of another node.
 func (n *Server) handleAnnounce(ctx context.Context, what state.UpdateNode) (rpc.None, error) {
 	if what.ID != access.Node(ctx) {
-		return rpc.None{}, &api.Error{Code: api.CodeDenied, Message: "a node speaks for itself only"}
+		return rpc.None{}, &api.Error{Code: api.CodeDenied, Message: "a node may announce only its own address and attributes"}
 	}
 	if err := access.Vet(n.fsm.State(), what.ID, what); err != nil { // the leader takes it as this node's word
 		return rpc.None{}, &api.Error{Code: api.CodeDenied, Message: err.Error()}

@@ -100,11 +100,11 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 	req.Role, req.TTL = cmp.Or(req.Role, state.RoleReader), cmp.Or(req.TTL, time.Hour)
 	switch {
 	case n.known.State().Version < 3:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know people", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support user logins", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidSystem(req.Name):
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a person", req.Name), Hint: config.NameHint}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a valid user name", req.Name), Hint: config.NameHint}
 	case !state.IsPersonRole(req.Role):
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %q", req.Role), Hint: "A person is an admin, a deployer or a reader."}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %q", req.Role), Hint: "A user's role is admin, deployer or reader."}
 	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin has rights on the whole cluster, and cannot be limited to some systems"}
 	}
@@ -120,7 +120,7 @@ func (n *Server) deletePerson(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("%s is let in no more, by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
+	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("the access of %s was revoked by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
 	return struct{}{}, nil
 }
 

@@ -62,10 +62,10 @@ func takeProfile(ctx context.Context, req profileRequest) ([]byte, error) {
 		err := pprof.Lookup(req.Kind).WriteTo(&b, 0)
 		return b.Bytes(), err
 	case req.Seconds < 1 || req.Seconds > api.MaxProfileSeconds:
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a cpu profile takes 1 to %d seconds, not %d", api.MaxProfileSeconds, req.Seconds)}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a cpu profile must last 1 to %d seconds, not %d", api.MaxProfileSeconds, req.Seconds)}
 	}
 	if pprof.StartCPUProfile(&b) != nil {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "another cpu profile of that node is being taken", Hint: "Try again when it has ended."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: "another cpu profile of that node is being taken", Hint: "Try again when that profile is complete."}
 	}
 	wait.For(ctx, time.Duration(req.Seconds)*time.Second)
 	pprof.StopCPUProfile()

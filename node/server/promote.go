@@ -55,17 +55,17 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 	switch p.Promotion = apiPromotion(s, r.CustodyKey(), d.Heir); d.By {
 	case reconcile.PromoteBySwitchover:
 		c, err := planChange(s, switchoverRequest(s, d), nil)
-		p.stepf("%s streams from %s until it is in sync.", to, d.Holder.Name)
+		p.stepf("%s replicates from %s until it is in sync.", to, d.Holder.Name)
 		if r.IsMirror() {
-			p.stepf("The programs on the mirror stop, and start on %s with all their data.", to)
+			p.stepf("The services that use the mirrored disk stop, and start on %s with all their data.", to)
 		} else {
-			p.stepf("The primary shuts down, and %s is promoted. Open connections end, and new ones wait.", to)
+			p.stepf("The primary shuts down, and %s is promoted. Open connections are closed, and new connections wait.", to)
 		}
 		p.Plans = append(p.Plans, apiPlan(s, c))
 		return p.ActionPlan, err
 	case reconcile.PromoteInPlace:
-		p.stepf("The primary opens with the data that it has, and waits for no replica.")
-		p.stepf("Each replica is saved as a stray snapshot once its node is up, and is cloned anew.")
+		p.stepf("The primary starts with its current data, without waiting for any replica.")
+		p.stepf("Each replica is saved as a stray snapshot when its node is up, and is then cloned again from the primary.")
 	default:
 		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
 		p.stepf("The copy on %s becomes the primary, with %s: %s.", to, cargoOf(r), p.Promotion.Loss())
@@ -90,7 +90,7 @@ func planSwitchover(s *state.State, system string, req api.PlanRequest) (change,
 	}
 	for _, o := range plan.ReplicaObstacles(ParseModel, s, r.CustodyKey()) {
 		if o.Node == to.ID {
-			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Name another node, or see isonomia members."}
+			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s cannot run on %s: %s", r.Service, to.Name, o.Why), Hint: "Choose another node, or see isonomia members."}
 		}
 	}
 	return planMove(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, state.WhySwitchover+r.Service+" on "+to.Name)
@@ -104,8 +104,8 @@ func (n *Server) postPromote(ctx context.Context, req api.PromoteRequest) (out a
 	r := d.Instance
 	out = api.Promoted{Service: r.Service, From: d.Holder.Name, Promotion: *apiPromotion(s, r.CustodyKey(), d.Heir)}
 	if d.Heir.Unproven && !req.AcceptLoss {
-		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the copy of %s on %s is not promoted: %s", r.Service, out.Promotion.Node, out.Promotion.Loss()),
-			Hint: "See the plan again."}
+		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the copy of %s on %s was not promoted: %s", r.Service, out.Promotion.Node, out.Promotion.Loss()),
+			Hint: "Review the plan again."}
 	}
 	switch d.By {
 	case reconcile.PromoteBySwitchover:
@@ -155,7 +155,7 @@ func (n *Server) awaitPrimary(ctx context.Context, server state.Instance, name s
 			why = r.Reason
 		}
 		if why != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s does not serve on %s: %s", server.Service, name, why), Hint: fmt.Sprintf("See isonomia status --system %s.", server.System)}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s is not serving clients on %s: %s", server.Service, name, why), Hint: fmt.Sprintf("See isonomia status --system %s.", server.System)}
 		}
 	}
 	return err

@@ -22,7 +22,7 @@ func apiPromotion(s *state.State, component string, heir state.Replica) *api.Pro
 // cargoOf names what a promotion takes along.
 func cargoOf(r state.Instance) string {
 	if r.IsMirror() {
-		return "all mirrored data and their programs"
+		return "all mirrored data and the services that use it"
 	}
 	return "all databases"
 }
@@ -51,10 +51,10 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 
 func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
 	if d.Heir.Unproven {
-		p.warnf("the services that use %s restart; what only other nodes have stays there, or is saved as a stray snapshot when they are back", d.Instance.Service)
+		p.warnf("the services that use %s restart; data that only other nodes have stays on those nodes, or is saved as a stray snapshot when they are online again", d.Instance.Service)
 	}
 	if d.Heir.Unproven && d.Instance.IsMirror() {
-		p.warnf("a snapshot may be newer than this copy: compare isonomia snapshots with the time at which it fell behind, in isonomia events")
+		p.warnf("a snapshot may be newer than this replica: compare the times in isonomia snapshots with the time at which the replica fell behind, which isonomia events shows")
 	}
 }
 
@@ -68,17 +68,17 @@ func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component strin
 	switch trouble := cmp.Or(replica.Problem, node.Sick); {
 	case trouble == "":
 	case trouble == reconcile.Unconfirmed:
-		p.Warnings = append(p.Warnings, fmt.Sprintf("the copy on %s has been down since it was last known to be in sync: bring back the primary if you can", node.Name))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the copy on %s has been down since it was last known to be in sync: bring the primary back online if you can", node.Name))
 	case state.IsMirror(component):
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the mirror may fail on %s: %s", node.Name, trouble))
 	default:
-		p.Warnings = append(p.Warnings, fmt.Sprintf("the server may fail on %s: %s", node.Name, trouble))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the database server may fail on %s: %s", node.Name, trouble))
 	}
 	if !p.Promotion.Unproven {
 		return
 	}
 	if last := n.cfg.Agent.Replication.Survey(ctx, component, []string{node.ID}, surveyTimeout)[node.ID].LastCommit; !last.IsZero() {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("the newest commit on %s is of %s; any later one is lost", node.Name, last.Format(time.RFC3339)))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the newest commit on %s is from %s; any later commit is lost", node.Name, last.Format(time.RFC3339)))
 	}
 }
 
@@ -115,9 +115,9 @@ func checkHeirs(logged, planned *state.State, removed state.Node) error {
 			system, service, _ := state.SplitCustodyKey(component)
 			hint := fmt.Sprintf("See isonomia status --system %s.", system)
 			if removed.Down && state.IsMirror(component) {
-				hint = fmt.Sprintf("Take its data over first: isonomia restore --take-over --dry-run --system %s.", system)
+				hint = fmt.Sprintf("First take the data over from a snapshot: isonomia restore --take-over --dry-run --system %s.", system)
 			} else if removed.Down {
-				hint = fmt.Sprintf("Take the server over first: isonomia restore %s --take-over --dry-run --system %s.", service, system)
+				hint = fmt.Sprintf("First take the database server over from a snapshot: isonomia restore %s --take-over --dry-run --system %s.", service, system)
 			}
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the replica of %s on %s is damaged", service, logged.NodeName(heir.Node)), Hint: hint}
 		}

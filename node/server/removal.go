@@ -82,7 +82,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.RemoveNode{ID: node.ID, At: time.Now().UTC()}); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s is removed, and its key barred, by %s", node.Name, access.Asker(r.Context(), ""))})
+	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s was removed, and its key banned, by %s", node.Name, access.Asker(r.Context(), ""))})
 	// The operator changes secrets and logins next, which takes the new keys.
 	wait.Retry(r.Context(), replaceKeysWithin, 20*time.Millisecond, func() bool {
 		s := n.known.State()
@@ -99,9 +99,9 @@ func (n *Server) mayRemove(s *state.State, node state.Node) error {
 	case node.Down:
 		return nil
 	case s.Version < 3:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is up, and a node of the cluster has a release that cannot remove a running node", node.Name), Hint: "Upgrade every node first, or switch it off."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is up, and a node of the cluster runs an older release that cannot remove a running node", node.Name), Hint: "Upgrade every node first, or switch off the node that you want to remove."}
 	case why != "":
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot be removed: %s", node.Name, why), Hint: "Start the other voters first, or add nodes. If this cannot wait: switch it off, and see isonomia recover."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot be removed: %s", node.Name, why), Hint: "Start the other voters first, or add nodes. If this cannot wait, switch the node off, and see isonomia recover."}
 	}
 	return nil
 }
@@ -130,13 +130,13 @@ func (n *Server) depose(ctx context.Context, node state.Node) error {
 		return rpc.Ask(elect, callShun, n.cfg.Peers, id, rpc.Text(node.ID))
 	}) {
 		if a.Err != nil {
-			n.cfg.Log.Warn("asking a voter to shun the leader", "voter", a.Node, "err", a.Err)
+			n.cfg.Log.Warn("cannot ask a voter to disconnect from the leader that is being removed", "voter", a.Node, "err", a.Err)
 		}
 	}
 	if n.otherLeads(elect, node.ID) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("node %s leads, and the other voters elect no other leader", node.Name), Hint: "Switch it off, then try again."}
+	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("node %s is the leader, and the other voters have not elected a new leader", node.Name), Hint: "Switch the node off, then try again."}
 }
 
 // otherLeads waits until a node other than id leads, and reports whether that happened before ctx ended.
@@ -155,7 +155,7 @@ func (n *Server) handleHandover(ctx context.Context, _ rpc.None) (rpc.None, erro
 }
 
 func (n *Server) handleShun(ctx context.Context, id rpc.Text) (rpc.None, error) {
-	n.cfg.Log.Warn("a node that leads is about to be removed: this one ends its connections with it", "node", string(id), "by", access.Node(ctx))
+	n.cfg.Log.Warn("the leader is about to be removed from the cluster, so this node closes its connections to the leader", "node", string(id), "by", access.Node(ctx))
 	n.cfg.Upkeep.Shun(string(id), shunFor)
 	return rpc.None{}, nil
 }
@@ -195,5 +195,5 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 
 // outdatedPlan refuses a request that would give up more than its plan has named.
 func outdatedPlan(change string) error {
-	return &api.Error{Code: api.CodeConflict, Message: "things have changed since the plan: " + change, Hint: "Nothing was done. Run the command again."}
+	return &api.Error{Code: api.CodeConflict, Message: "the cluster has changed since the plan was shown: " + change, Hint: "Nothing was done. Run the command again."}
 }

@@ -94,7 +94,7 @@ func (n *Server) withNomineeOf(ctx context.Context, s *state.State, req api.Rest
 // decideRestore returns the plan of a request, for the restore and for its dry run.
 func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePlan, error) {
 	if !req.At.IsZero() {
-		return reconcile.RestorePlan{}, &api.Error{Code: api.CodeUsage, Message: "a restore to a time has no plan until its snapshot is made", Hint: "Copy the snapshot first."}
+		return reconcile.RestorePlan{}, &api.Error{Code: api.CodeUsage, Message: "a point-in-time restore cannot be planned until the snapshot for that time has been created", Hint: "Copy the snapshot first."}
 	}
 	p, err := refusalAsAPI(reconcile.PlanRestore(s, reconcile.RestoreRequest{System: req.System, Service: req.Service, Generation: req.Generation, TakeOver: req.TakeOver}))
 	if err != nil || p.Method != reconcile.RestoreByTakeOver {
@@ -123,5 +123,5 @@ func checkAsPlanned(req api.RestoreRequest, source api.RestoreSource) error {
 	if source.IsNoWorseThan(req.Planned) {
 		return nil
 	}
-	return outdatedPlan("the copy of " + req.Service + " that it named is out of reach")
+	return outdatedPlan("the copy of " + req.Service + " that the plan would use is no longer reachable")
 }

@@ -52,7 +52,7 @@ func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRe
 		databases, err = rpc.On(ctx, callLoginDatabases, n.nodes, to.Node, to.Key, n.cfg.Agent.DatabasesWithLogins)
 	}
 	if err != nil { // the node is down, or of an earlier release
-		p.warnf("if %s has a database, the users and passwords of system %s come along with it", to.Service, source)
+		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
 	}
 	for _, service := range databases {
 		p.warnf("the database %s gets the users and passwords of system %s along with its data. The passwords of system %s stop working "+
@@ -69,11 +69,11 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	case err != nil:
 		return out, err
 	case !elsewhere && !timed && req.FromCarrier == 0 && req.FromComponent == "":
-		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system names the system that gets the data."}
+		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system specifies the system that receives the data."}
 	case timed && req.Generation != 0, req.FromCarrier != 0 && (timed || elsewhere):
 		return out, &api.Error{Code: api.CodeUsage, Message: "give either a time or the number of a snapshot"}
 	case !access.MaySee(r.Context(), s, req.FromSystem): // a person has one role in all their systems
-		return out, &api.Error{Code: api.CodeDenied, Message: "refused: that needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
+		return out, &api.Error{Code: api.CodeDenied, Message: "refused: copying this snapshot needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
 	}
 	to, err := stateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service))
 	isVolume := to.Container == types.Volume
@@ -85,7 +85,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		return n.asVolume(r, s, to, req)
 	case to.Server() == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
 		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
-			Message: req.Service + " has no archive of WAL: only a service of type postgresql and its databases have one"}
+			Message: req.Service + " has no WAL archive: only a service of type postgresql and its databases have one"}
 	case req.FromCarrier != 0:
 		return n.extract(r, s, to, req)
 	case access.Node(r.Context()) != "":

@@ -24,7 +24,7 @@ const kindRestore = "restore"
 // planRestore composes the newest intent again, with a service on the given node and with the data of a snapshot.
 func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
 	if len(req.Services) != 1 {
-		return change{}, &api.Error{Code: api.CodeUsage, Message: "restore onto a node is for one service"}
+		return change{}, &api.Error{Code: api.CodeUsage, Message: "a restore onto a specified node works for only one service at a time"}
 	}
 	name := req.Services[0]
 	to, err := memberNamed(s, req.Node)
@@ -33,8 +33,8 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	}
 	asked := reconcile.RestoreRequest{System: system, Service: name, Generation: req.Snapshot, Onto: to.ID}
 	if source, _, former := reconcile.FormerSource(s, asked); former {
-		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("snapshot %d is of %s, and must be copied before the data can move", source.Generation, source.Service),
-			Hint: "Restore it without --node first."}
+		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("snapshot %d belongs to %s, and must be copied before the data can move", source.Generation, source.Service),
+			Hint: "Restore the snapshot without --node first."}
 	}
 	p, err := refusalAsAPI(reconcile.PlanRestore(s, asked))
 	if err != nil {
@@ -127,13 +127,13 @@ func failedRestore(s *state.State, in state.Intent, sources []state.Snapshot) er
 	for _, snap := range sources {
 		if s.Custody.At(snap.CustodyKey()).Node == "" && in.Outcome == state.Stuck {
 			return &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("restoring snapshot %d failed, and %s does not have its previous data back yet: %s", snap.Generation, snap.Service, in.Reason),
-				Hint: fmt.Sprintf("They are saved, and the cluster keeps trying. See isonomia status --system %s.", snap.System)}
+				Hint: fmt.Sprintf("The previous data is saved, and the cluster keeps trying to put it back. See isonomia status --system %s.", snap.System)}
 		}
 		services = append(services, snap.Service)
 		numbers = append(numbers, strconv.FormatUint(snap.Generation, 10))
 	}
 	return &api.Error{Code: api.CodeRolledBack, Hint: fmt.Sprintf("See isonomia history --system %s.", sources[0].System),
-		Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %s failed: %s", strings.Join(services, " and "), strings.Join(numbers, " and "), cmp.Or(in.Reason, string(in.Outcome)))}
+		Message: fmt.Sprintf("the data of %s is unchanged: restoring snapshot %s failed: %s", strings.Join(services, " and "), strings.Join(numbers, " and "), cmp.Or(in.Reason, string(in.Outcome)))}
 }
 
 func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
@@ -215,7 +215,7 @@ func (n *Server) remarksOn(ctx context.Context, r state.Instance, began time.Tim
 	}
 	out, err := rpc.Ask(ctx, callRemarks, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
 	if err != nil {
-		n.cfg.Log.Warn("asking what a restore has left out", "service", r.Service, "err", err)
+		n.cfg.Log.Warn("cannot find out what a restore has omitted", "service", r.Service, "err", err)
 	}
 	return out
 }

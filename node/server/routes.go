@@ -39,19 +39,19 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 
 func (n *Server) routeGroups() []route.Group {
 	return []route.Group{
-		{Name: "Status", Summary: "What runs, and what is wrong.", Routes: n.statusRoutes()},
-		{Name: "Deployments", Summary: "Plan a change, deploy it, and watch it settle.", Routes: n.deploymentRoutes()},
+		{Name: "Status", Summary: "Running services and current problems.", Routes: n.statusRoutes()},
+		{Name: "Deployments", Summary: "Plan a change, deploy it, and follow it until it finishes.", Routes: n.deploymentRoutes()},
 		{Name: "Ingress", Summary: "Published hosts, and the requests to them.", Routes: n.ingressRoutes()},
 		{Name: "Packages", Summary: "Upload and build the files of services.", Routes: n.packageRoutes()},
-		{Name: "Snapshots", Summary: "Save and restore the state of services.", Routes: n.snapshotRoutes()},
-		{Name: "Backups", Summary: "Copies outside the cluster, and the proof that they can be restored.", Routes: n.backupRoutes()},
-		{Name: "Recovery", Summary: "Rebuild a cluster after a loss.", Routes: n.recoveryRoutes()},
-		{Name: "Secrets", Summary: "Values that only their services get.", Routes: n.secretRoutes()},
+		{Name: "Snapshots", Summary: "Save and restore the data of services.", Routes: n.snapshotRoutes()},
+		{Name: "Backups", Summary: "Backups outside the cluster, and tests that they can be restored.", Routes: n.backupRoutes()},
+		{Name: "Recovery", Summary: "Rebuild a cluster after nodes are lost.", Routes: n.recoveryRoutes()},
+		{Name: "Secrets", Summary: "Passwords and keys, which only the services that use them receive.", Routes: n.secretRoutes()},
 		{Name: "Certificates", Summary: "HTTPS for the hosts of the ingress.", Routes: n.certificateRoutes()},
-		{Name: "Alerts", Summary: "Who is told of problems, and when.", Routes: n.alertRoutes()},
-		{Name: "Metrics", Summary: "What nodes and services use, also for Prometheus.", Routes: n.metricsRoutes()},
+		{Name: "Alerts", Summary: "Who is notified of problems, and when.", Routes: n.alertRoutes()},
+		{Name: "Metrics", Summary: "Resource usage of nodes and services, and metrics for Prometheus.", Routes: n.metricsRoutes()},
 		{Name: "Cluster", Summary: "Nodes and settings.", Routes: n.clusterRoutes()},
-		{Name: "Access", Summary: "People, tokens and the audit log.", Routes: n.accessRoutes()},
+		{Name: "Access", Summary: "Users, tokens and the audit log.", Routes: n.accessRoutes()},
 	}
 }
 
@@ -59,17 +59,17 @@ func (n *Server) routeGroups() []route.Group {
 var (
 	systemParam     = route.Query[string]("system", "The system. Default: `default`.")
 	serviceParam    = route.Query[string]("service", "The service.").Required()
-	consistentParam = route.Query[bool]("consistent", "Answer with what the leader knows, or fail with `no_quorum`.")
-	tailParam       = route.Query[uint]("tail", "Begin with so many of the newest lines. Default: 100.")
+	consistentParam = route.Query[bool]("consistent", "Return the leader's current cluster state, or fail with `no_quorum`.")
+	tailParam       = route.Query[uint]("tail", "The number of most recent lines to start with. Default: 100.")
 	followParam     = route.Query[bool]("follow", "Keep sending new lines.")
 	receiverParam   = route.Path("name", "The receiver.")
 
-	onlySystemParam  = route.Query[string]("system", "Only what concerns this system.")
-	onlyServiceParam = route.Query[string]("service", "Only what concerns this service.")
+	onlySystemParam  = route.Query[string]("system", "Return only entries for this system.")
+	onlyServiceParam = route.Query[string]("service", "Return only entries for this service.")
 
-	uploadHeader     = route.Header(api.UploadHeader, "A random name of the client. `gc` spares its uploads and builds until `endUpload`.")
-	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node without a leader: the last time at which its knowledge was current.")
-	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be asked, separated by commas.")
+	uploadHeader     = route.Header(api.UploadHeader, "A random identifier of the client. `gc` keeps this client's uploads and builds until `endUpload` is called.")
+	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node that has no leader: the last time at which its copy of the cluster state was up to date.")
+	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be queried, separated by commas.")
 
 	upgradeHeaders = route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"` or `"+api.ExecProtocol2+"`").Required()}
 	sessionFrames  = route.Upgrade("frames in both directions")
@@ -78,7 +78,7 @@ var (
 )
 
 func snapshotParam(name string) route.Param {
-	return route.Query[uint64](name, "The generation of a snapshot. Default: the newest.")
+	return route.Query[uint64](name, "The number (generation) of a snapshot. Default: the newest.")
 }
 
 func (n *Server) statusRoutes() []route.Route {
@@ -94,8 +94,8 @@ func (n *Server) statusRoutes() []route.Route {
 		Answer: route.JSON[api.Status](),
 	}, {
 		Pattern: "GET /v1/changes", Right: access.See, OfNoSystem: true, Handler: n.getChanges,
-		ID: "streamChanges", Summary: "Learn when to ask again",
-		Details: "A line with `changed` follows each change of State, members, health or problems. A heartbeat follows 5 seconds of silence.",
+		ID: "streamChanges", Summary: "Stream notifications that the cluster has changed",
+		Details: "A line with `changed` is sent whenever the cluster state, members, health or problems change. A heartbeat is sent after 5 seconds without a change.",
 		Answer:  route.Stream[api.ChangeEvent](),
 	}, {
 		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getPorts),
@@ -108,7 +108,7 @@ func (n *Server) statusRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[string]("service", "The services, separated by commas. Default: all."), route.Query[string]("node", "Only the lines from this node."),
 			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), route.Query[time.Time]("until", "Only the lines up to this time."),
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."),
-			route.Query[bool]("brief", "Shorten the keeper's lines about starts and ends, and leave out those of jobs that succeed."), followParam, unansweredHeader},
+			route.Query[bool]("brief", "Shorten the lines that report process starts and exits, and omit them for jobs that succeed."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
 		Pattern: "GET /v1/events", Right: access.See, OfNoSystem: true, Handler: n.streams.merge(callEvents, n.streams.events),
@@ -125,18 +125,18 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Body: route.JSON[api.PlanRequest](), Answer: route.JSON[api.Plan](),
 	}, {
 		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(n.deploys.postDeploy),
-		ID: "deploy", Summary: "Carry out a plan",
-		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. After `stale`, plan again.",
+		ID: "deploy", Summary: "Carry out a deployment plan",
+		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. If the error is `stale`, make a new plan.",
 		Body:    route.JSON[api.DeployRequest]("proposal"), Answer: route.JSON[api.DeployReply](),
 	}, {
 		Pattern: "GET /v1/watch", Right: access.Look, Handler: n.getWatch,
 		ID: "watch", Summary: "Follow a deployment until it ends",
-		Details: "Read until `done` is true. The `outcome` of a success is `settled`.",
-		Params:  route.Params{systemParam, route.Query[uint64]("intent", "From the answer of `deploy`.")},
+		Details: "Read until `done` is true. A successful deployment has the `outcome` `settled`.",
+		Params:  route.Params{systemParam, route.Query[uint64]("intent", "The `intent` number from the response of `deploy`.")},
 		Answer:  route.Stream[api.WatchEvent](),
 	}, {
 		Pattern: "POST /v1/abort", Right: access.Deploy, Handler: handle(n.deploys.postAbort),
-		ID: "abort", Summary: "End the running deployment",
+		ID: "abort", Summary: "Abort the running deployment",
 		Body: route.JSON[api.AbortRequest](), Answer: route.JSON[api.DeployReply](),
 	}, {
 		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.known.query(n.getGraph),
@@ -145,14 +145,14 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Answer: route.JSON[api.Graph](),
 	}, {
 		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.query(n.getHistory),
-		ID: "listHistory", Summary: "List the generations of a system",
+		ID: "listHistory", Summary: "List the deployed versions (generations) of a system",
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("changes", "Add `diff` and `failure`."),
 			route.Query[uint64]("generation", "Only this generation, with none of its changes omitted."), staleHeader},
 		Answer: route.JSON[[]api.HistoryEntry](),
 	}, {
 		Pattern: "POST /v1/sequence", Right: access.Look, OfNoSystem: true, Handler: n.postSequence,
-		ID: "runSequence", Summary: "Perform several requests, even if the client goes away",
-		Details: "The steps run in order until one fails. Each needs the role of its own route.",
+		ID: "runSequence", Summary: "Run several requests in order, even if the client disconnects",
+		Details: "The steps run in order until one fails. Each step requires the same role as its own route.",
 		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
 	}, {
 		Pattern: "GET /v1/model", Right: access.Deploy, Handler: n.known.query(n.getModel),
@@ -170,17 +170,17 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Answer: route.JSON[[]api.ServiceImage](),
 	}, {
 		Pattern: "POST /v1/images/check", Right: access.Deploy, Handler: handle(asked(n.checkImages)),
-		ID: "checkImages", Summary: "Have the node ask registries for newer images",
+		ID: "checkImages", Summary: "Make the node check registries for newer images",
 		Body: route.JSON[api.CheckImagesRequest](), Answer: route.JSON[[]api.ServiceImage](),
 	}, {
 		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgrading(n.postExec),
-		ID: "exec", Summary: "Run a command as part of a service",
+		ID: "exec", Summary: "Run a command in a running service",
 		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgrading(n.postExec),
 		ID: "execAs", Summary: "Run a command in a service as another user",
-		Details: "The same as `exec`, where a node of an earlier release would ignore `user`.",
+		Details: "The same as `exec`. This route exists because nodes of earlier releases ignore `user` in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.planOneOff)),
@@ -189,12 +189,12 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgrading(n.postOneOff),
 		ID: "run", Summary: "Run a command in a fresh instance of a service",
-		Details: "The frames are those of `exec`.",
+		Details: "The frames have the same format as in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgrading(n.postCopy),
 		ID: "copyFiles", Summary: "Copy files to or from a service",
-		Details: "The frames are those of `exec`, with a tar archive as input or output. It is complete only if the exit code is 0.",
+		Details: "The frames have the same format as in `exec`, with a tar archive as input or output. The archive is complete only if the exit code is 0.",
 		Params:  upgradeHeaders, Body: route.JSON[api.CopyRequest]("service", "path"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/port-forward/plan", Right: access.Deploy, Handler: handle(asked(n.planForward)),
@@ -203,7 +203,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgrading(n.postForward),
 		ID: "forward", Summary: "Connect to a port of a service",
-		Details: "The frames are those of `exec`. An empty one ends its direction. See node/api/forward.go.",
+		Details: "The frames have the same format as in `exec`. An empty frame closes that direction of the connection. See node/api/forward.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
@@ -214,26 +214,26 @@ func (n *Server) deploymentRoutes() []route.Route {
 func (n *Server) ingressRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getIngresses),
-		ID: "listIngresses", Summary: "List the ingresses that are in force",
+		ID: "listIngresses", Summary: "List the active ingresses",
 		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.Ingress](),
 	}, {
 		Pattern: "GET /v1/ingress/log", Right: access.See, Handler: handle(n.getAccessLog),
 		ID: "getAccessLog", Summary: "Read the access log of all nodes",
-		Details: "To follow it, ask again with the answer's `cursor` as `after`.",
-		Params: route.Params{systemParam, route.Query[bool]("all", "All systems, and unknown hosts. It needs rights to all systems."), onlyServiceParam,
+		Details: "To follow the log, repeat the request with the response's `cursor` as `after`.",
+		Params: route.Params{systemParam, route.Query[bool]("all", "Include all systems, and requests for unknown hosts. Requires access to all systems."), onlyServiceParam,
 			route.Query[string]("host", "Only requests for this host."), route.Query[string]("node", "Only requests that arrived at this node."),
-			route.Query[uint]("status", "Only this status and higher ones."), route.Query[time.Time]("since", "Only requests that ended from this time on."),
+			route.Query[uint]("status", "Only requests with this HTTP status or a higher one."), route.Query[time.Time]("since", "Only requests that ended from this time on."),
 			route.Query[string]("slower_than", "Only requests whose `wait_seconds` exceed this duration, such as `500ms`."),
-			route.Query[uint]("tail", "Only so many of the newest, at most 10000. Default: 100."), route.Query[string]("after", "Only what is newer than the answer with this `cursor`.")},
+			route.Query[uint]("tail", "The number of most recent requests to return, at most 10000. Default: 100."), route.Query[string]("after", "Only requests that are newer than the response with this `cursor`.")},
 		Answer: route.JSON[api.AccessLog](),
 	}, {
 		Pattern: "POST /v1/ingress/maintenance", Right: access.Deploy, Handler: handle(n.postMaintenance),
-		ID: "setMaintenance", Summary: "Switch the maintenance page of a system's ingresses",
+		ID: "setMaintenance", Summary: "Turn a system's maintenance page on or off",
 		Body: route.JSON[api.MaintenanceRequest](), Answer: route.JSON[[]api.Ingress](),
 	}, {
 		Pattern: "POST /v1/ingress/adopt", Right: access.Deploy, Handler: handle(asked(n.adoptRecords)),
-		ID: "adoptRecords", Summary: "Replace the foreign DNS records of a host",
+		ID: "adoptRecords", Summary: "Replace a host's DNS records that the cluster did not create",
 		Body: route.JSON[api.AdoptRequest]("host"), Answer: route.JSON[api.Adopted](),
 	}, {
 		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getAddresses),
@@ -242,7 +242,7 @@ func (n *Server) ingressRoutes() []route.Route {
 		Answer: route.JSON[[]api.Address](),
 	}, {
 		Pattern: "POST /v1/addresses", Right: access.Operate, Handler: handle(asked(n.addAddress)),
-		ID: "addAddress", Summary: "Allow a floating address, or state where visitors reach a node",
+		ID: "addAddress", Summary: "Add a floating IP address, or a node's public address",
 		Body: route.JSON[api.AddressRequest]("address"), Answer: route.JSON[[]api.Address](),
 	}, {
 		Pattern: "DELETE /v1/addresses/{address}", Right: access.Operate, Handler: handle(n.deleteAddress),
@@ -255,12 +255,12 @@ func (n *Server) ingressRoutes() []route.Route {
 func (n *Server) packageRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST /v1/objects/missing", Right: access.Deploy, OfNoSystem: true, Handler: handle(n.postMissing),
-		ID: "findMissingObjects", Summary: "Ask which objects the node lacks",
+		ID: "findMissingObjects", Summary: "List the package objects that the node is missing",
 		Params: route.Params{uploadHeader},
 		Body:   route.JSON[api.MissingRequest]("ids"), Answer: route.JSON[api.MissingReply](),
 	}, {
 		Pattern: "POST /v1/objects/image", Right: access.Deploy, Handler: handle(n.postImage),
-		ID: "findImage", Summary: "Ask what the cluster has of a container image",
+		ID: "findImage", Summary: "Check which parts of a container image the cluster has",
 		Params: route.Params{uploadHeader},
 		Body:   route.JSON[api.ImageRequest]("service", "platform"), Answer: route.JSON[api.ImageReply](),
 	}, {
@@ -268,10 +268,10 @@ func (n *Server) packageRoutes() []route.Route {
 		ID: "uploadObjects", Summary: "Upload objects",
 		Details: "The format is in snapshotstore/doc.go.",
 		Params:  route.Params{uploadHeader},
-		Body:    route.Raw("frames of the store", "application/octet-stream"), Answer: route.Empty(),
+		Body:    route.Raw("objects in the package store's frame format", "application/octet-stream"), Answer: route.Empty(),
 	}, {
 		Pattern: "POST /v1/objects/done", Right: access.Deploy, OfNoSystem: true, Handler: handle(n.postUploadDone),
-		ID: "endUpload", Summary: "Let `gc` take what was uploaded and not deployed",
+		ID: "endUpload", Summary: "Allow `gc` to delete uploads that were not deployed",
 		Params: route.Params{uploadHeader},
 		Answer: route.Empty(),
 	}, {
@@ -281,7 +281,7 @@ func (n *Server) packageRoutes() []route.Route {
 		Body:   route.JSON[api.BuildRequest]("source", "command"), Answer: route.Stream[api.BuildEvent](),
 	}, {
 		Pattern: "GET /v1/transfers", Right: access.Look, Handler: handle(n.getTransfers),
-		ID: "listTransfers", Summary: "List the packages and snapshots on their way to nodes",
+		ID: "listTransfers", Summary: "List the packages and snapshots that are being copied to nodes",
 		Params: route.Params{systemParam},
 		Answer: route.JSON[[]api.Transfer](),
 	}}
@@ -291,20 +291,20 @@ func (n *Server) snapshotRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.known.query(n.getSnapshots),
 		ID: "listSnapshots", Summary: "List snapshots",
-		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
+		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.Snapshot](),
 	}, {
 		Pattern: "GET /v1/copies", Right: access.Look, Handler: n.known.query(n.getCopies),
 		ID: "listCopies", Summary: "List all copies of services' data",
-		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
+		Params: route.Params{systemParam, route.Query[string]("service", "Return only entries for this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.DataCopy](),
 	}, {
 		Pattern: "POST /v1/snapshots/salvage", Right: access.Deploy, Handler: handle(asked(n.salvage)),
-		ID: "salvage", Summary: "List or bring back the files that a take-over left behind",
+		ID: "salvage", Summary: "List or recover the files that were lost in a failover",
 		Body: route.JSON[api.SalvageRequest]("service"), Answer: route.JSON[api.Salvage](),
 	}, {
 		Pattern: "POST /v1/restore/empty", Right: access.Operate, Handler: handle(n.postStartEmpty),
-		ID: "startEmpty", Summary: "Let a service whose data are lost begin anew",
+		ID: "startEmpty", Summary: "Start a service with empty data after its data was lost",
 		Body: route.JSON[api.StartEmptyRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
 		Pattern: "POST /v1/snapshots/plan", Right: access.See, Handler: handle(asked(n.previewSnapshot)),
@@ -324,11 +324,11 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),
 	}, {
 		Pattern: "POST /v1/promote/plan", Right: access.See, Handler: handle(asked(n.previewPromotion)),
-		ID: "planPromote", Summary: "Show what a promotion would do",
+		ID: "planPromote", Summary: "Show what promoting a replica would do",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
 		Pattern: "POST /v1/promote", Right: access.Deploy, Handler: handle(asked(n.postPromote)),
-		ID: "promote", Summary: "Give a PostgreSQL server or a mirror another primary",
+		ID: "promote", Summary: "Promote a replica of a PostgreSQL server or mirrored disk",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.Promoted](),
 	}, {
 		Pattern: "GET /v1/snapshots/diff", Right: access.Deploy, Handler: handle(n.getDiff),
@@ -343,7 +343,7 @@ func (n *Server) snapshotRoutes() []route.Route {
 	}, {
 		Pattern: "PUT /v1/snapshots/archive", Right: access.Deploy, Handler: handle(n.putArchive),
 		ID: "importSnapshot", Summary: "Upload a snapshot",
-		Details: "For a database on a server, the body may also be what pg_dump or mysqldump has written, and may have gzip.",
+		Details: "For a database on a server, the body may also be the output of pg_dump or mysqldump, optionally compressed with gzip.",
 		Params:  route.Params{systemParam, serviceParam, consistentParam},
 		Body:    tarArchive, Answer: route.JSON[api.SnapshotTaken](),
 	}, {
@@ -357,27 +357,27 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Body: route.JSON[api.ImportRequest]("service", "source"), Answer: route.JSON[api.Import](),
 	}, {
 		Pattern: "PUT /v1/volumes/import", Right: access.Deploy, Handler: handle(n.putImport),
-		ID: "sendImport", Summary: "Send the rest of an import",
-		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "As at its beginning."), route.Query[bool]("server", "Likewise."),
-			route.Query[uint64]("offset", "Of the body in the archive.")},
-		Body: route.Raw("a tar archive, with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
+		ID: "sendImport", Summary: "Upload the remaining data of an import",
+		Params: route.Params{systemParam, serviceParam, route.Query[string]("source", "The same value as in `beginImport`."), route.Query[bool]("server", "The same value as in `beginImport`."),
+			route.Query[uint64]("offset", "The position in the archive at which the request body starts.")},
+		Body: route.Raw("a tar archive, compressed with zstd", "application/zstd"), Answer: route.JSON[api.Import](),
 	}, {
 		Pattern: "POST /v1/snapshots/copy/plan", Right: access.Deploy, Handler: handle(asked(n.previewCopySnapshot)),
 		ID: "planCopySnapshot", Summary: "Show the warnings for a restore of data from another system",
-		Details: "It does not look for the snapshot.",
+		Details: "This request does not check that the snapshot exists.",
 		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
 		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
 		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",
-		Details: "The caller needs the role in both systems.",
+		Details: "The caller needs the required role in both systems.",
 		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.Snapshot](),
 	}, {
 		Pattern: "POST /v1/gc", Right: access.Operate, Handler: handle(n.postGC),
-		ID: "collectGarbage", Summary: "Delete unused states, snapshots and packages",
+		ID: "collectGarbage", Summary: "Delete unused service data, snapshots and packages",
 		Body: route.JSON[api.GCRequest](), Answer: route.JSON[api.GC](),
 	}, {
 		Pattern: "POST /v1/check", Right: access.Operate, Handler: handle(n.postCheck),
-		ID: "checkStores", Summary: "Check and repair the stores of all nodes",
+		ID: "checkStores", Summary: "Check and repair the snapshot and package stores of all nodes",
 		Body: route.JSON[api.CheckRequest](), Answer: route.JSON[[]api.NodeCheck](),
 	}}
 }
@@ -386,17 +386,17 @@ func (n *Server) backupRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET /v1/backups", Right: access.See, OfNoSystem: true, Handler: handle(n.getBackups),
 		ID: "listBackups", Summary: "List backups",
-		Params: route.Params{route.Query[string]("remote", "Only those on this remote.")},
+		Params: route.Params{route.Query[string]("remote", "Only the backups on this remote.")},
 		Answer: route.JSON[[]api.Backup](),
 	}, {
 		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getTimeline),
-		ID: "listTimeline", Summary: "List snapshots, backups and drills, the newest first",
-		Details: "No remote is asked. Backups are of the whole cluster, so every filter keeps them.",
-		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "So many of the newest entries. Default: 1000."), staleHeader},
+		ID: "listTimeline", Summary: "List snapshots, backups and restore drills, newest first",
+		Details: "No backup remote is contacted. Backups cover the whole cluster, so the filters never exclude them.",
+		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "The number of most recent entries to return. Default: 1000."), staleHeader},
 		Answer:  route.JSON[[]api.TimelineEntry](),
 	}, {
 		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getBackupStatus),
-		ID: "listBackupStatus", Summary: "Show the age of each service's copies",
+		ID: "listBackupStatus", Summary: "Show the age of each service's snapshots and backups",
 		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
 		Answer: route.JSON[[]api.BackupStatus](),
 	}, {
@@ -419,13 +419,13 @@ func (n *Server) backupRoutes() []route.Route {
 	}, {
 		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteRemote),
 		ID: "removeRemote", Summary: "Remove a remote",
-		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Give up the snapshots that only it has."),
-			route.Query[string]("seal", "That of a plan: give up no other snapshots.")},
+		Params: route.Params{route.Path("name", "The remote."), route.Query[bool]("drop_snapshots", "Discard the snapshots that exist only on this remote."),
+			route.Query[string]("seal", "The `seal` of a plan. Only the snapshots listed in that plan are discarded.")},
 		Answer: route.JSON[api.Remote](),
 	}, {
 		Pattern: "POST /v1/backup/run", Right: access.Operate, Handler: n.postBackupTask(state.TaskBackup),
 		ID: "runBackup", Summary: "Back up now",
-		Details: "The answer comes once all remotes are done; see its `ok`.",
+		Details: "The response is sent when all remotes have finished. Its `ok` field reports success.",
 		Body:    route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
 	}, {
 		Pattern: "POST /v1/backup/prune", Right: access.Operate, Handler: n.postBackupTask(state.TaskPrune),
@@ -433,11 +433,11 @@ func (n *Server) backupRoutes() []route.Route {
 		Body: route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
 	}, {
 		Pattern: "POST /v1/backup/plan", Right: access.Operate, Handler: handle(asked(n.planRemote)),
-		ID: "planRemote", Summary: "Show what changing, removing or pruning a remote would give up",
+		ID: "planRemote", Summary: "Show what changing, removing or pruning a backup remote would discard",
 		Body: route.JSON[api.RemotePlanRequest](), Answer: route.JSON[api.RemotePlan](),
 	}, {
 		Pattern: "POST /v1/backup/prune-planned", Right: access.Operate, Handler: handle(asked(n.pruneAsPlanned)),
-		ID: "pruneAsPlanned", Summary: "Delete what a plan names",
+		ID: "pruneAsPlanned", Summary: "Delete the backups that a prune plan lists",
 		Body: route.JSON[api.PruneRequest]("name"), Answer: route.JSON[api.BackupOutcome](),
 	}, {
 		Pattern: "POST /v1/backup/check", Right: access.Operate, Handler: n.postBackupTask(state.TaskCheck),
@@ -449,7 +449,7 @@ func (n *Server) backupRoutes() []route.Route {
 		Body: route.JSON[api.DrillRequest]("service"), Answer: route.Stream[api.DrillEvent](),
 	}, {
 		Pattern: "POST /v1/drills/accept", Right: access.Deploy, Handler: handle(n.postAcceptShrink),
-		ID: "acceptShrink", Summary: "Accept that a service has far fewer data than before",
+		ID: "acceptShrink", Summary: "Accept that a service has much less data than before",
 		Body: route.JSON[api.DrillRequest]("service"), Answer: route.JSON[api.AcceptedShrink](),
 	}}
 }
@@ -457,7 +457,7 @@ func (n *Server) backupRoutes() []route.Route {
 func (n *Server) recoveryRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST /v1/recover", Right: access.Operate, Handler: handle(asked(n.cfg.Rebuild.Recover)),
-		ID: "recoverQuorum", Summary: "Go on without the lost voters",
+		ID: "recoverQuorum", Summary: "Restore the quorum after voting nodes are permanently lost",
 		Body: route.JSON[api.RecoverRequest](), Answer: route.JSON[api.Recovery](),
 	}, {
 		Pattern: "POST /v1/reconstruct", Right: access.Operate, Handler: handle(asked(n.cfg.Rebuild.Reconstruct)),
@@ -465,7 +465,7 @@ func (n *Server) recoveryRoutes() []route.Route {
 		Body: route.JSON[api.ReconstructRequest](), Answer: route.JSON[api.Reconstruction](),
 	}, {
 		Pattern: "POST /v1/recover/site", Right: access.Operate, Handler: n.postRecoverSite,
-		ID: "recoverSite", Summary: "Bring back systems from another cluster's backup",
+		ID: "recoverSite", Summary: "Recover systems from another cluster's backup",
 		Body: route.JSON[api.SiteRecoveryRequest]("url", "recovery_key"), Answer: route.Stream[api.RecoveryEvent](),
 	}, {
 		Pattern: "POST /v1/recovery-key", Right: access.Operate, Handler: handle(n.door.postRecoveryKey),
@@ -513,12 +513,12 @@ func (n *Server) certificateRoutes() []route.Route {
 		Answer: route.JSON[[]api.Certificate](),
 	}, {
 		Pattern: "POST /v1/certificates/renew", Right: access.Deploy, OfNoSystem: true, Handler: handle(asked(n.renewCertificate)),
-		ID: "renewCertificate", Summary: "Try for a new certificate now",
+		ID: "renewCertificate", Summary: "Request a new certificate now",
 		Details: "The attempt has ended when the list no longer shows the host as `renewing`.",
 		Body:    route.JSON[api.RenewRequest]("name"), Answer: route.JSON[api.Certificate](),
 	}, {
 		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getLocalRoot),
-		ID: "getLocalRoot", Summary: "Get the root of the local CA",
+		ID: "getLocalRoot", Summary: "Get the root certificate of the local CA",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.LocalRoot](),
 	}, {
@@ -551,7 +551,7 @@ func (n *Server) alertRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/alerts/silences", Right: access.Deploy, Handler: handle(asked(n.addSilence)),
 		ID: "addSilence", Summary: "Silence alerts",
-		Details: "Without a system it needs an admin.",
+		Details: "A request without a system requires the admin role.",
 		Body:    route.JSON[api.SilenceRequest]("for"), Answer: route.JSON[api.Silence](),
 	}, {
 		Pattern: "DELETE /v1/alerts/silences/{id}", Right: access.Deploy, Handler: handle(n.deleteSilence),
@@ -583,44 +583,44 @@ func (n *Server) alertRoutes() []route.Route {
 		Body: route.JSON[api.AlertTestRequest](), Answer: route.JSON[[]api.AlertTest](),
 	}, {
 		Pattern: "POST /v1/alerts/timing", Right: access.Operate, Handler: handle(asked(n.alerts.SetTiming)),
-		ID: "setAlertTiming", Summary: "Set all times of alerts",
+		ID: "setAlertTiming", Summary: "Set all timing settings for alerts",
 		Body: route.JSON[api.AlertTiming](), Answer: route.JSON[api.AlertTiming](),
 	}}
 }
 
 func (n *Server) metricsRoutes() []route.Route {
-	const alsoForScrapers = "A token with the role `metrics` may ask, too."
+	const alsoForScrapers = "A token with the role `metrics` may also use this route."
 	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
-	ofNode := route.Query[string]("node", "The node. Default: the one that answers.")
+	ofNode := route.Query[string]("node", "The node. Default: the node that receives the request.")
 	return []route.Route{{
 		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsage),
-		ID: "getUsage", Summary: "Show what nodes and instances use now",
+		ID: "getUsage", Summary: "Show the current resource usage of nodes and instances",
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[api.Usage](),
 	}, {
 		Pattern: "GET /v1/disks", Right: access.Operate, OfNoSystem: true, Handler: n.known.query(n.getDisks),
-		ID: "getDisks", Summary: "Show what takes the room on each node's disk",
+		ID: "getDisks", Summary: "Show what uses the space on each node's disk",
 		Params: route.Params{route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[[]api.NodeDisk](),
 	}, {
 		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageHistory),
-		ID: "getUsageHistory", Summary: "Show the last hour of a service or a node",
-		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without one, the machine that `node` names."),
+		ID: "getUsageHistory", Summary: "Show a service's or node's resource usage in the last hour",
+		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without a service, the usage of the machine in `node` is returned."),
 			route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageHistory](),
 	}, {
 		Pattern: "GET /v1/usage/report", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageReport),
-		ID: "getUsageReport", Summary: "Show use, stalls and response times within the last week",
+		ID: "getUsageReport", Summary: "Show resource usage, stalls and response times within the last week",
 		Params: route.Params{route.Query[time.Time]("since", "Default: `last` before `until`."), route.Query[time.Time]("until", "Default: now."),
 			route.Query[string]("last", "A duration, such as `24h`. Default: `1h`."),
-			route.Query[uint]("periods", "Divide the time into about so many periods, at most 1500. Default: 60."), onlySystem,
-			route.Query[string]("service", "Only this service, in place of the machines."), route.Query[string]("node", "Only this node."), staleHeader},
+			route.Query[uint]("periods", "Divide the time into about this many periods, at most 1500. Default: 60."), onlySystem,
+			route.Query[string]("service", "Report on this service instead of the machines."), route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageReport](),
 	}, {
 		Pattern: "GET /metrics", Right: access.Look, OfNoSystem: true, Handler: n.getMetrics,
 		ID: "getMetrics", Summary: "Scrape a node", Details: alsoForScrapers,
 		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports."),
-			route.Query[string]("instance", "Scrape the service on that node which has this label in the discovery.")},
+			route.Query[string]("instance", "Scrape the service instance on that node that has this label in the service discovery response.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
 		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getNodeTargets),
@@ -630,13 +630,13 @@ func (n *Server) metricsRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getServiceTargets),
 		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
-		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all at the agents' HTTPS listeners, not only those with a public address of their own."), staleHeader},
+		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all instances, with the agents' HTTPS listeners as targets, instead of only the instances that have their own public address."), staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
 		Pattern: "GET /v1/profile", Right: access.Operate, Handler: n.getProfile,
 		ID: "getProfile", Summary: "Take a profile of an agent",
 		Params: route.Params{ofNode, route.Query[string]("kind", "`cpu` (default), `heap`, `allocs` or `goroutine`."),
-			route.Query[uint]("seconds", "How long `cpu` samples: 1 to 300. Default: 10.")},
+			route.Query[uint]("seconds", "The duration of a `cpu` profile, in seconds: 1 to 300. Default: 10.")},
 		Answer: route.Raw("a profile for pprof", "application/octet-stream"),
 	}}
 }
@@ -665,12 +665,12 @@ func (n *Server) clusterRoutes() []route.Route {
 		Answer: route.JSON[api.Members](),
 	}, {
 		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.members.getInfrastructure),
-		ID: "listInventory", Summary: "List the nodes as a system's model sees them",
+		ID: "listInventory", Summary: "List the nodes and attributes that a system's model can use",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),
 	}, {
 		Pattern: "POST /v1/whatif", Right: access.Look, OfNoSystem: true, Handler: handle(n.postWhatIf),
-		ID: "whatIf", Summary: "Plan for nodes that fail or are drained",
+		ID: "whatIf", Summary: "Show what would happen if nodes failed or were drained",
 		Body: route.JSON[api.WhatIfRequest]("nodes"), Answer: route.JSON[[]api.Plan](),
 	}, {
 		Pattern: "POST /v1/drain/plan", Right: access.See, OfNoSystem: true, Handler: handle(asked(n.previewDrain)),
@@ -682,7 +682,7 @@ func (n *Server) clusterRoutes() []route.Route {
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
 	}, {
 		Pattern: "POST /v1/leave", Right: access.Operate, Handler: handle(n.postLeave),
-		ID: "leaveCluster", Summary: "Take out a node that is drained and empty",
+		ID: "leaveCluster", Summary: "Remove a drained, empty node from the cluster",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
 	}, {
 		Pattern: "POST /v1/remove", Right: access.Operate, Handler: handle(n.postRemove),
@@ -690,8 +690,8 @@ func (n *Server) clusterRoutes() []route.Route {
 		Body: route.JSON[api.RemoveRequest]("node"), Answer: route.JSON[api.Removal](),
 	}, {
 		Pattern: "POST /v1/upgrade-keeper", Right: access.Operate, Handler: handle(asked(n.upgradeKeeper)),
-		ID: "upgradeKeeper", Summary: "Replace the keeper of a node",
-		Details: "The answer comes once the node's services run again.",
+		ID: "upgradeKeeper", Summary: "Replace a node's keeper, the process that supervises services",
+		Details: "The response is sent when the node's services are running again.",
 		Body:    route.JSON[api.UpgradeKeeperRequest]("node"), Answer: route.JSON[api.KeeperUpgrade](),
 	}}
 }
@@ -712,7 +712,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Body: route.JSON[api.AccessTokenRequest]("name"), Answer: route.JSON[api.AccessToken](),
 	}, {
 		Pattern: "DELETE /v1/api-tokens/{name}", Right: access.See, OfNoSystem: true, Handler: handle(n.deleteAPIToken),
-		ID: "revokeAPIToken", Summary: "Revoke an API token, and all that were made with it",
+		ID: "revokeAPIToken", Summary: "Revoke an API token, and all tokens created with it",
 		Params: route.Params{route.Path("name", "The token's name.")},
 		Answer: route.Empty(),
 	}, {
@@ -721,7 +721,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Answer: route.JSON[api.Authorities](),
 	}, {
 		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getPeople),
-		ID: "listPeople", Summary: "List people and invitations",
+		ID: "listPeople", Summary: "List users and invitations",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Person](),
 	}, {
@@ -730,7 +730,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Body: route.JSON[api.Invitation]("name"), Answer: route.JSON[api.TokenCreated](),
 	}, {
 		Pattern: "DELETE /v1/people/{name}", Right: access.Operate, Handler: handle(n.deletePerson),
-		ID: "revokePerson", Summary: "Revoke a person's access",
+		ID: "revokePerson", Summary: "Revoke a user's access",
 		Params: route.Params{route.Path("name", "The person.")},
 		Answer: route.Empty(),
 	}, {
@@ -749,7 +749,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Answer: route.Empty(),
 	}, {
 		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge(callAudit, n.streams.audit),
-		ID: "streamAudit", Summary: "Read who asked for what",
+		ID: "streamAudit", Summary: "Read the audit log",
 		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
 	}}

@@ -44,7 +44,7 @@ func (n vaultDoor) importSecrets(ctx context.Context, req api.SecretsRequest) ([
 		return nil, err
 	}
 	if len(req.Values) == 0 || len(req.Values) > state.MaxSecrets {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an import has 1 to %d values, and this has %d", state.MaxSecrets, len(req.Values))}
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an import of secrets must have 1 to %d values, but this import has %d", state.MaxSecrets, len(req.Values))}
 	}
 	out, err := rpc.OnLeader(ctx, callSetSecrets, n.nodes, req, n.vault.SetAll)
 	if err == nil && len(out) > 0 {

@@ -58,11 +58,11 @@ func isEmpty(answer []byte) precondition {
 
 func checkSteps(steps []api.Step) error {
 	if len(steps) == 0 {
-		return &api.Error{Code: api.CodeUsage, Message: "the sequence has no steps"}
+		return &api.Error{Code: api.CodeUsage, Message: "the sequence of requests has no steps"}
 	}
 	for i, step := range steps {
 		if _, ok := stepRoutes[step.Route]; !ok {
-			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("step %d: %.80q cannot be part of a sequence", i+1, step.Route), Hint: "Send that request by itself."}
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("step %d: %.80q cannot be part of a sequence", i+1, step.Route), Hint: "Send that request separately."}
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 		_ = out.send(result) // the client may be gone
 		if result.Failure != nil {
 			if r.Context().Err() != nil {
-				n.cfg.Log.Warn("a command ended unfinished", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
+				n.cfg.Log.Warn("a sequence of requests failed before all its steps were done", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
 			}
 			return
 		}

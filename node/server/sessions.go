@@ -51,7 +51,7 @@ func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall
 }
 
 func (n *Server) noProcess(inst state.Instance) error {
-	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s does not run on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
+	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
 }
 
 func interrupted(inst state.Instance) error {

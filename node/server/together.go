@@ -42,8 +42,8 @@ func checkTogether(service string, asked, can *api.Stores) error {
 	if len(apart) == 0 {
 		return nil
 	}
-	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%.200q cannot go together with %s now", strings.Join(apart, ", "), service),
-		Hint: "Ask for each by itself; see isonomia status."}
+	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%.200q cannot be snapshotted or restored together with %s now", strings.Join(apart, ", "), service),
+		Hint: "Send a separate request for each service; see isonomia status."}
 }
 
 func (n *Server) snapshotTogether(ctx context.Context, s *state.State, r state.Instance, req api.SnapshotRequest) (api.SnapshotTaken, error) {
@@ -91,7 +91,7 @@ func atOneMoment(s *state.State, req api.RestoreRequest) (api.RestoreRequest, er
 // restoreTogether refuses before anything stops if one of the stores cannot be restored.
 func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out api.Restored, _ error) {
 	if !asked.At.IsZero() || asked.TakeOver {
-		return out, &api.Error{Code: api.CodeUsage, Message: "a take-over and a restore to a time are for one service", Hint: "Leave out \"with\"."}
+		return out, &api.Error{Code: api.CodeUsage, Message: "a take-over or a point-in-time restore works for only one service at a time", Hint: "Leave out \"with\"."}
 	}
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
@@ -136,7 +136,7 @@ func (p *actionPlan) addMates(s *state.State, source state.Snapshot, mates *api.
 		p.With = append(p.With, api.Store{Service: store.Service, Generation: mate.Source.Generation})
 	}
 	if len(p.With) > 0 {
-		p.stepf("This is one deployment with the restore of %s: all go back, or none does.", strings.Join(p.With.Services(), ", "))
+		p.stepf("This restore runs in one deployment with the restore of %s: either all are restored, or none is.", strings.Join(p.With.Services(), ", "))
 	}
 	if warning := reconcile.Disagreement(s, sources); warning != "" {
 		p.warnf("%s", warning)

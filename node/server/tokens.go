@@ -41,7 +41,7 @@ func (n *Server) postToken(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if req.Role == state.RoleWorker && n.known.State().Version < 3 {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know workers", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support worker nodes", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	return n.createToken(r.Context(), state.Token{Role: req.Role, UsesLeft: req.Uses, By: access.Asker(r.Context(), req.By)}, req.TTL)
 }
@@ -51,9 +51,9 @@ func checkToken(req api.TokenRequest) error {
 	case req.Role != state.RoleManager && req.Role != state.RoleWorker:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %q", req.Role), Hint: "A node is a manager or a worker."}
 	case req.Uses < 1 || req.Uses > 1000:
-		return &api.Error{Code: api.CodeUsage, Message: "a token has 1 to 1000 uses"}
+		return &api.Error{Code: api.CodeUsage, Message: "a join token must allow between 1 and 1000 uses"}
 	case req.TTL < time.Second || req.TTL > 30*24*time.Hour:
-		return &api.Error{Code: api.CodeUsage, Message: "a token lives between one second and 30 days"}
+		return &api.Error{Code: api.CodeUsage, Message: "a join token must be valid for between one second and 30 days"}
 	}
 	return nil
 }

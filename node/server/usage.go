@@ -92,7 +92,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if of.Name == "" && r.URL.Query().Get("node") == "" {
-		return nil, &api.Error{Code: api.CodeUsage, Message: "the request names neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "the request specifies neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
 	}
 	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
 	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
@@ -177,9 +177,9 @@ func parseReportTime(r *http.Request, now time.Time) (usage.ReportQuery, error) 
 	oldest := now.Add(-usage.Retention)
 	switch {
 	case !until.After(oldest):
-		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "until is more than a week ago", Hint: "Nodes keep the samples of one week."}
+		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "the end time (until) is more than a week ago", Hint: "Nodes keep usage samples for one week."}
 	case !since.Before(until):
-		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "since is not before until, or not in the past",
+		return usage.ReportQuery{}, &api.Error{Code: api.CodeUsage, Message: "the start time (since) must be in the past, and before the end time (until)",
 			Hint: "The node's clock says " + now.UTC().Format(time.RFC3339) + "."}
 	case since.Before(oldest):
 		since = oldest

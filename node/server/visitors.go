@@ -71,7 +71,7 @@ func (n *Server) takenPorts(ctx context.Context, s *state.State, p plan.Plan) (w
 		found, _ := rpc.OnEach(ctx, callTakenPorts, n.present, nodes, tls, n.ownTakenPorts).Split() // the end of the deploy tells of the others
 		for id, ports := range found {
 			for _, taken := range ports[:min(len(ports), 2)] {
-				warnings = append(warnings, fmt.Sprintf("on %s, %.300s: visitors get that program, not the ingress. Stop it, or give the ingress other nodes", s.NodeName(id), taken))
+				warnings = append(warnings, fmt.Sprintf("on %s, %.300s: clients reach that program instead of the ingress. Stop the program, or run the ingress on other nodes", s.NodeName(id), taken))
 			}
 		}
 	}

@@ -68,7 +68,7 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 			}
 			if !req.AbandonVolumes {
 				return &api.Error{Code: api.CodeConflict, Message: problem,
-					Hint: "To keep them, " + wayOut + ". To go on without them, add --abandon-volumes, which deletes nothing."}
+					Hint: "To keep the volumes, " + wayOut + ". To continue without them, add --abandon-volumes, which deletes nothing."}
 			}
 			if !slices.Contains(p.Warnings, problem) {
 				p.Warnings = append(p.Warnings, problem)

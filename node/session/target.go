@@ -48,10 +48,10 @@ func (t Target) Exec(ctx context.Context, b process.Beside, command []string) (i
 
 func (t Target) checkOptions() error {
 	if t.Workdir != "" && !path.IsAbs(t.Workdir) {
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the working directory %.200q is not absolute", t.Workdir), Hint: "Begin it with a slash."}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the working directory %.200q is not absolute", t.Workdir), Hint: "Begin the path with a slash."}
 	}
 	if slices.ContainsFunc(t.Env, func(v string) bool { return strings.Index(v, "=") < 1 || strings.Contains(v, "\x00") }) {
-		return &api.Error{Code: api.CodeUsage, Message: "a variable is not NAME=VALUE"}
+		return &api.Error{Code: api.CodeUsage, Message: "an environment variable is not in the form NAME=VALUE"}
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func (u *Upkeep) Sign(ctx context.Context, key ed25519.PublicKey) ([]byte, error
 func (u *Upkeep) SignHere(key ed25519.PublicKey) ([]byte, error) {
 	s := u.cfg.Replica.State()
 	if !s.IsMember(mesh.NodeID(key)) {
-		return nil, errors.New("that key is no member's")
+		return nil, errors.New("that key does not belong to a member of the cluster")
 	}
 	ca, err := u.openCA(s.Cluster)
 	if err != nil {
@@ -67,7 +67,7 @@ func (u *Upkeep) SignHere(key ed25519.PublicKey) ([]byte, error) {
 func (u *Upkeep) openCA(c state.Cluster) (*mesh.CA, error) {
 	sealed, ok := c.Sealed[u.cfg.Identity.ID]
 	if !ok {
-		return nil, errors.New("the CA's key is not sealed to this node yet")
+		return nil, errors.New("the CA's key has not been encrypted for this node yet")
 	}
 	key, err := u.cfg.Identity.Open(sealInfo, sealed)
 	if err != nil {
@@ -163,7 +163,7 @@ func Introduces(authority []byte, fingerprint string, leaf []byte, node *mesh.Id
 		return fmt.Errorf("the CA's certificate: %w", err)
 	}
 	if (&mesh.CA{Cert: ca}).Fingerprint() != fingerprint {
-		return errors.New("it has another CA than the token")
+		return errors.New("the node's CA differs from the CA in the token")
 	}
 	cert, err := x509.ParseCertificate(leaf)
 	if err != nil {

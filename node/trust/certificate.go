@@ -71,7 +71,7 @@ func (u *Upkeep) renew(ctx context.Context) error {
 	now := time.Now()
 	due, err := renewalDue(leaf, now)
 	if err == nil && !now.Before(due) { // or Renew would ask again without a pause
-		return errors.New("half of the new one's life is over already: compare this node's clock with the leader's")
+		return errors.New("half of the new certificate's lifetime has already passed: compare this node's clock with the leader's")
 	}
 	return err
 }

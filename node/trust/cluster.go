@@ -111,7 +111,7 @@ func read(path string, f File) (*Cluster, error) {
 // check refuses a file with which the agent would fail later, when the reason is harder to see.
 func (f File) check() error {
 	if len(f.ID) < 8 || !NodeName().MatchString(f.Name) {
-		return errors.New("it names no cluster or no node")
+		return errors.New("the cluster id or the node id is missing")
 	}
 	if len(f.GossipKeys) == 0 || slices.ContainsFunc(f.GossipKeys, func(k []byte) bool { return len(k) != gossipKeySize }) {
 		return errors.New("its gossip keys are missing or incomplete")
@@ -133,7 +133,7 @@ func (t *Cluster) HeldBy(id *mesh.Identity) error {
 		return fmt.Errorf("cluster file %s: %w", t.path, err)
 	}
 	if named != id.ID {
-		return fmt.Errorf("%s was made for node %.8s, but node.key beside it is that of %.8s: the directory was put together from two", t.path, named, id.ID)
+		return fmt.Errorf("%s was made for node %.8s, but node.key beside it is that of %.8s: the data directory mixes files from two nodes", t.path, named, id.ID)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (t *Cluster) certified(leaf, authority []byte) error {
 	}
 	cert, err := x509.ParseCertificate(leaf)
 	if err != nil {
-		return fmt.Errorf("the leader signed something that is no certificate: %w", err)
+		return fmt.Errorf("the leader returned an invalid certificate: %w", err)
 	}
 	if _, err := mesh.VerifyNode(cert, []*x509.Certificate{ca}, time.Now()); err != nil {
 		return err
@@ -263,14 +263,14 @@ func (t *Cluster) Accept(pub ed25519.PublicKey, chain []*x509.Certificate) error
 		return nil
 	}
 	if len(chain) == 0 {
-		return fmt.Errorf("node %.8s is not known here and shows no certificate", id)
+		return fmt.Errorf("node %.8s is unknown to this node and presented no certificate", id)
 	}
 	named, err := mesh.VerifyNode(chain[0], []*x509.Certificate{ca}, time.Now())
 	if err != nil {
 		return err
 	}
 	if named != id {
-		return fmt.Errorf("the certificate names node %.8s, the key is that of %.8s", named, id)
+		return fmt.Errorf("the certificate names node %.8s, but the key is that of %.8s", named, id)
 	}
 	return nil
 }
@@ -282,7 +282,7 @@ func (t *Cluster) Manager(c net.Conn) error {
 		Leaf() *x509.Certificate
 	})
 	if !ok {
-		return errors.New("nobody knows who is at the other end")
+		return errors.New("the node at the other end of the connection cannot be identified")
 	}
 	t.mu.Lock()
 	look, roles := t.look, t.file.Roles
@@ -290,7 +290,7 @@ func (t *Cluster) Manager(c net.Conn) error {
 	if k := look(peer.PeerID()); k.Manager || k.Key == nil && (!roles || mesh.IsManager(peer.Leaf())) {
 		return nil
 	}
-	return fmt.Errorf("node %.8s is no manager", peer.PeerID())
+	return fmt.Errorf("node %.8s is not a manager", peer.PeerID())
 }
 
 // Managers returns a listener that accepts streams of managers only.

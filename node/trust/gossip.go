@@ -91,7 +91,7 @@ func (u *Upkeep) followKeys(ctx context.Context, s *state.State, r *rotation) ti
 	if missing {
 		key, err := u.wantedKey(ctx, s)
 		if err != nil {
-			u.cfg.Log.Warn("getting the new gossip key", "err", err)
+			u.cfg.Log.Warn("cannot get the new gossip key", "err", err)
 			return now.Add(time.Second)
 		}
 		next = [][]byte{have[0], key}
@@ -100,7 +100,7 @@ func (u *Upkeep) followKeys(ctx context.Context, s *state.State, r *rotation) ti
 		return again
 	}
 	if err := u.cfg.Mesh.SetGossipKeys(next); err != nil {
-		u.cfg.Log.Warn("changing the gossip key", "err", err)
+		u.cfg.Log.Warn("cannot change the gossip key", "err", err)
 		return now.Add(time.Second)
 	}
 	r.since = now
@@ -122,7 +122,7 @@ func (u *Upkeep) wantedKey(ctx context.Context, s *state.State) ([]byte, error) 
 			}
 		}
 	}
-	return nil, errors.New("no manager that answers has it")
+	return nil, errors.New("no manager that answers has the gossip key")
 }
 
 // keysOf asks nodes for their gossip keys.
@@ -170,7 +170,7 @@ func (u *Upkeep) endLoneliness(ctx context.Context, s *state.State, r *rotation)
 			continue
 		}
 		if err := u.cfg.Mesh.SetGossipKeys([][]byte{keys[0], have[0]}); err != nil {
-			u.cfg.Log.Warn("taking over the gossip key", "err", err)
+			u.cfg.Log.Warn("cannot adopt the gossip key of the other nodes", "err", err)
 		}
 		r.since = now
 		break

@@ -37,7 +37,7 @@ func managersKeys(ca *mesh.CA, c state.Cluster) ([][]byte, error) {
 	}
 	former, err := Decrypt(key, c.Former, formerKeys)
 	if err != nil {
-		return [][]byte{key}, fmt.Errorf("the former keys of managers: %w", err)
+		return [][]byte{key}, fmt.Errorf("read the managers' previous keys: %w", err)
 	}
 	return slices.AppendSeq([][]byte{key}, slices.Chunk(former, managersKeySize)), nil
 }

@@ -93,11 +93,11 @@ func recoveredCA(c state.Cluster, text string) (*mesh.CA, error) {
 	}
 	keys, err := parseRecoveryKey(text)
 	if err != nil {
-		return nil, fmt.Errorf("that is no recovery key: %w", err)
+		return nil, fmt.Errorf("that is not a valid recovery key: %w", err)
 	}
 	r, err := age.Decrypt(bytes.NewReader(c.Recovery.Sealed), keys...)
 	if err != nil {
-		return nil, fmt.Errorf("the recovery key is not the newest one of this cluster, whose public half is %s", c.Recovery.Recipient)
+		return nil, fmt.Errorf("the recovery key is not the newest one of this cluster, whose public key is %s", c.Recovery.Recipient)
 	}
 	key, err := io.ReadAll(io.LimitReader(r, maxRecovery))
 	if err != nil {

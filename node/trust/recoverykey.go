@@ -36,7 +36,7 @@ type RecoveryRecipient struct {
 func ParseRecoveryKey(text string) (RecoveryKey, error) {
 	keys, err := parseRecoveryKey(text)
 	if err != nil {
-		return RecoveryKey{}, fmt.Errorf("that is no recovery key: %w", err)
+		return RecoveryKey{}, fmt.Errorf("that is not a valid recovery key: %w", err)
 	}
 	key, ok := keys[0].(*age.X25519Identity)
 	if !ok || len(keys) > 1 {

@@ -63,7 +63,7 @@ func (u *Upkeep) Expel(ctx context.Context) error {
 		u.cfg.Cluster.setAuthority(s.Cluster.CA)
 		if s.Version >= 3 {
 			if err := u.cfg.Cluster.learnRoles(); err != nil {
-				u.cfg.Log.Warn("noting that certificates have roles", "err", err)
+				u.cfg.Log.Warn("cannot record that node certificates now include roles", "err", err)
 			}
 		}
 		return u.expel(s, &e)

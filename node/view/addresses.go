@@ -43,7 +43,7 @@ func describeAddress(s *state.State, a state.Address) api.Address {
 		out.Faults = append(out.Faults, a.Fault.Reason)
 	}
 	if o, taken := serving.AddressObstacle(s, a.Node, a.IP, state.ObstacleAddressTaken); taken {
-		out.Faults = append(out.Faults, "another machine answers for it: "+o.Detail)
+		out.Faults = append(out.Faults, "another machine answers for this address: "+o.Detail)
 	}
 	for id, n := range s.Nodes.Refs("") {
 		if o, unable := serving.AddressObstacle(s, id, a.IP, state.ObstacleAddress); unable && !n.Left && !n.Removed {

@@ -84,7 +84,7 @@ func addDowntime(out *api.FailureCost, down []plan.Fate) string {
 // addLoss fills in the fields about lost data, and returns their text.
 func addLoss(out *api.FailureCost, lost []plan.Fate) string {
 	if len(lost) == 0 {
-		return "no data are lost"
+		return "no data is lost"
 	}
 	for _, f := range lost {
 		out.Lost = append(out.Lost, cmp.Or(f.Path, f.Service))
@@ -132,7 +132,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyManage:
 		return "Better: remove " + either("managed: false", "managed = false") + " for " + services + ".", ""
 	case plan.RemedyPlace:
-		return "No other node can take " + services + "; see why:", "isonomia plan --explain=" + r.Services[0]
+		return "No other node can run " + services + "; see why:", "isonomia plan --explain=" + r.Services[0]
 	case plan.RemedySnapshot:
 		if len(r.Services) > fewNames {
 			return "To copy now:", "isonomia snapshot"
@@ -145,7 +145,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyMirror:
 		return whereToPaste(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
 	case plan.RemedySync:
-		return "That holds until the mirror is in sync.", ""
+		return "This risk remains until the mirror is in sync.", ""
 	case plan.RemedyInstances:
 		return "Better, in " + services + " if it can run twice:", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
 	}

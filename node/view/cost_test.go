@@ -75,7 +75,7 @@ func TestCostOfAPlan(t *testing.T) {
 		nodes       int
 		model, want string
 	}{
-		"stateless":        {3, web, "web is down for seconds; no data are lost|instances = 2"},
+		"stateless":        {3, web, "web is down for seconds; no data is lost|instances = 2"},
 		"two instances":    {3, modeltest.Service("web", "instances = 2"), "no service goes down|No remedy"},
 		"pinned":           {3, web + modeltest.Pin(`web = ["n2"]`), "If n2 dies: web is down until the node is back|--explain=web"},
 		"one node":         {1, notesWith(hourlyCopies), "only copy of notes|backup remote add"},
@@ -91,7 +91,7 @@ func TestCostOfAPlan(t *testing.T) {
 		"pinned copies":    {3, notesWith(hourlyCopies) + modeltest.Pin(`notes = ["n2"]`), "until the node is back|(every 1h)"},
 		"unmanaged":        {3, notesWith("managed = false"), "for seconds|only copy|remove managed"},
 		"server":           {3, modeltest.CarriedDatabase(""), "only copy of pg is|in pg: replicas = 1"},
-		"replica":          {3, modeltest.CarriedDatabase("replicas = 1") + modeltest.Pin(`pg = ["n1"]`), "db and pg are down for about 15s; no data are lost|No remedy"},
+		"replica":          {3, modeltest.CarriedDatabase("replicas = 1") + modeltest.Pin(`pg = ["n1"]`), "db and pg are down for about 15s; no data is lost|No remedy"},
 		"strict":           {3, modeltest.CarriedDatabase("replicas = 1\nstrict = true"), "until a new replica|replicas = 2"},
 		"strict with two":  {3, modeltest.CarriedDatabase("replicas = 2\nstrict = true"), "about 15s"},
 		"replica, no node": {1, modeltest.CarriedDatabase("replicas = 1"), "only copy of pg"},
@@ -135,7 +135,7 @@ func TestCostByTheCopiesThatExist(t *testing.T) {
 	c = costCluster{modeltest.NewReplicated(t, "replicas = 1"), t}
 	c.says(c.present(0).CostOfAny(), "only copy of pg")
 	c.Sync("n2")
-	c.says(c.present(0).CostOf("id-n1"), "about 15s; no data are lost")
+	c.says(c.present(0).CostOf("id-n1"), "about 15s; no data is lost")
 }
 
 // The cost composes nothing, so it is held against what the leader would do.

@@ -48,14 +48,14 @@ func TestCostOfAPlannedMirror(t *testing.T) {
 		model, want     string
 		disagreements   int
 	}{
-		"mirrored":      {3, 3, site, "db and web are down for about 15s; no data are lost|No remedy", 0},
-		"with copies":   {3, 3, modeltest.Mirrored(mirrored + hourlyCopies), "about 15s; no data are lost|No remedy", 0},
+		"mirrored":      {3, 3, site, "db and web are down for about 15s; no data is lost|No remedy", 0},
+		"with copies":   {3, 3, modeltest.Mirrored(mirrored + hourlyCopies), "about 15s; no data is lost|No remedy", 0},
 		"slow":          {3, 3, modeltest.Mirrored(mirrored + `take_over = "1m"`), "about 1m", 0},
-		"never":         {3, 3, modeltest.Mirrored(mirrored + `take_over = "never"`), `by hand; no data are lost|"never" for db.`, 0},
+		"never":         {3, 3, modeltest.Mirrored(mirrored + `take_over = "never"`), `by hand; no data is lost|"never" for db.`, 0},
 		"strict":        {3, 3, notesWith(mirrored + "strict = true"), "until a new replica|No remedy", 0},
 		"strict pair":   {3, 2, notesWith(mirrored + "strict = true"), "until the node is back; no data", 0},
-		"one voter":     {2, 2, site, "until the node is back; no data are lost|three managers", 0},
-		"and a server":  {3, 3, notesWith(mirrored+hourlyCopies) + modeltest.CarriedDatabase("replicas = 1"), "about 15s; no data are lost", 0},
+		"one voter":     {2, 2, site, "until the node is back; no data is lost|three managers", 0},
+		"and a server":  {3, 3, notesWith(mirrored+hourlyCopies) + modeltest.CarriedDatabase("replicas = 1"), "about 15s; no data is lost", 0},
 		"and snapshots": {3, 3, site + notesWith(hourlyCopies), "notes is down for about 2m; notes loses", 1},
 		"proposed":      {3, 3, modeltest.Mirrored(""), "only copy|state block of db and web: mirror = true", 0},
 		"after copies":  {3, 3, notesWith("copies = 2\nevery = \"1m\""), "mirror = true", 0},
@@ -86,8 +86,8 @@ func TestMirrorOnItsWayIntoSync(t *testing.T) {
 	}
 
 	c.SyncOf(modeltest.Mirror, replica)
-	c.says(c.present(0).CostOf("id-"+primary), "about 15s; no data are lost")
-	c.says(c.present(0).CostOf("id-"+replica), "for seconds; no data are lost")
+	c.says(c.present(0).CostOf("id-"+primary), "about 15s; no data is lost")
+	c.says(c.present(0).CostOf("id-"+replica), "for seconds; no data is lost")
 	c.says(c.present(0).CostOf("id-"+primary, "id-"+replica), "only copy of db and web is")
 }
 

@@ -78,13 +78,13 @@ func replica(s *state.State, component string, x state.Replica, lags health.Lags
 		out.PercentCopied = new(mirror.PercentCopied(lags[x.Node]))
 		out.Reason = fmt.Sprintf("%d%% copied, %s left to check or copy; no failover until then", *out.PercentCopied, units.Bytes(out.Lag.Bytes))
 	case state.IsUnmountable(s, component) && state.UntriedCopy(s, component) != x.Node:
-		out.Reason = "it has failed as the primary too"
+		out.Reason = "this replica has failed as the primary too"
 	case x.Whole:
-		out.Reason = "it has every " + plan.WriteNoun(component) + ", and can still be promoted"
+		out.Reason = "the replica has every " + plan.WriteNoun(component) + ", and can still be promoted"
 	case x.Unproven && x.Status != state.Async:
 		out.Reason = "not checked since the cluster was rebuilt"
 	case lags != nil && out.Lag == nil:
-		out.Reason = "it does not stream yet"
+		out.Reason = "the replica is not streaming yet"
 	}
 	return out
 }
@@ -94,7 +94,7 @@ func waitsForPrimary(s *state.State, r state.Instance) string {
 	switch all := s.Replication.At(r.CustodyKey()); {
 	case r.Carrier != "":
 		_, server, _ := state.SplitCustodyKey(r.Carrier)
-		return "its data go where " + server + " goes"
+		return "its data moves wherever " + server + " moves"
 	case all.Promoting && all.Primary != r.Node:
 		return "the replica on " + s.NodeName(all.Primary) + " is being promoted"
 	case s.PolicyOf(r.CustodyKey()).Replicas > 0 && s.Nodes.At(all.Primary).Down:

@@ -132,7 +132,7 @@ func sleepReason(s *state.State, r state.Instance) string {
 		return "a client is waiting; " + why
 	}
 	if snap, _, ok := state.InStore(s, r); ok {
-		return fmt.Sprintf("its data are in snapshot %d", snap.Generation)
+		return fmt.Sprintf("its data is in snapshot %d", snap.Generation)
 	}
 	return ""
 }
@@ -143,7 +143,7 @@ func trialReason(s *state.State, r state.Instance) string {
 	case r.Obsolete:
 		return state.CanStop(s, r)
 	case r.Trial:
-		return fmt.Sprintf("on trial: it must stay healthy for %v", r.Update.Steady)
+		return fmt.Sprintf("on trial: the new instance must stay healthy for %v", r.Update.Steady)
 	}
 	return ""
 }
@@ -158,7 +158,7 @@ func waitsForNode(s *state.State, r state.Instance) string {
 	}
 	_, wait, why := plan.TakeOverOf(s, r.CustodyKey(), time.Now())
 	if why == "" {
-		return fmt.Sprintf("it fails over to a snapshot if the node stays down for about %v, and another node can load and run it", wait)
+		return fmt.Sprintf("the service fails over to a snapshot if the node stays down for about %v, and another node can load and run it", wait)
 	}
 	return "no automatic failover so far: " + why
 }
@@ -168,7 +168,7 @@ func waitReason(s *state.State, r state.Instance) string {
 		return state.CanStart(s, r)
 	}
 	if r.IsJob() && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool { return reconcile.RunsOut(s, old) }) {
-		return "its present run has to end first (or: isonomia abort, isonomia stop " + r.Service + ")"
+		return "the job's current run has to finish first (or: isonomia abort, isonomia stop " + r.Service + ")"
 	}
 	return "being prepared"
 }

@@ -100,5 +100,5 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 }
 
 func otherWriter(r state.InstanceSpec) error {
-	return fmt.Errorf("the state of %s changed while it was saved, though its services were stopped or paused: another program writes to it", r.Service)
+	return fmt.Errorf("the data of %s changed while it was being saved, although its services were stopped or paused: another program writes to it", r.Service)
 }

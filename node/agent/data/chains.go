@@ -46,7 +46,7 @@ func (d *Store) reachChain(ctx context.Context, s *state.State, head state.Snaps
 		return nil
 	}
 	if head.Remote != "" && !slices.Contains(head.Holders, d.cfg.Node) {
-		return fmt.Errorf("%w: remote %s, which has snapshot %d, no longer takes these data", engine.ErrGap, head.Remote, head.Generation)
+		return fmt.Errorf("%w: remote %s, which has snapshot %d, no longer accepts this service's data", engine.ErrGap, head.Remote, head.Generation)
 	}
 	err := d.Fetch(ctx, s, head)
 	if err != nil && slices.Equal(head.Holders, []string{d.cfg.Node}) {
@@ -96,7 +96,7 @@ func copyServer(ctx context.Context, draft *snapshotstore.Draft, server engine.C
 		return info, end, err
 	}
 	if end.Lineage != after.Lineage {
-		return info, end, errors.New("the server was restored meanwhile")
+		return info, end, errors.New("the database server was restored while it was being copied")
 	}
 	wal, err := server.WAL(after.Segment, after.Segment, end)
 	if err == nil {
@@ -187,7 +187,7 @@ func (d *Store) putExtension(ctx context.Context, st stream) (Dumped, error) {
 func (d *Store) Extract(ctx context.Context, s *state.State, server, database Target, from state.Snapshot) (out Dumped, err error) {
 	carrier, ok := server.Module.(activate.Carrier)
 	if !ok {
-		return out, fmt.Errorf("type %q: its services carry no databases", server.Instance.Type)
+		return out, fmt.Errorf("type %q: services of this type do not contain databases", server.Instance.Type)
 	}
 	err = server.Stage.Try(ctx, 0, func(ctx context.Context) error {
 		p, err := d.unpackForTest(ctx, s, server, from, false)

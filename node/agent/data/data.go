@@ -94,7 +94,7 @@ func (d *Store) UseKey(s *state.State) {
 	}
 	if d.cfg.Keys != nil {
 		if err := d.cfg.Keys.Use(s); err != nil {
-			d.cfg.Log.Warn("reading the keys of snapshots", "err", err)
+			d.cfg.Log.Warn("cannot read the encryption keys of snapshots", "err", err)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (d *Store) fetch(ctx context.Context, s *state.State, snap state.Snapshot, 
 	for _, root := range []string{snap.ID, snap.Facts} { // a worker may have named any
 		if id, err := snapshotstore.ParseID(root); err == nil {
 			if err := d.cfg.Objects.CheckKeys(ctx, id, d.cfg.Keys.All(key)...); err != nil {
-				return fmt.Errorf("generation %d of %s, which %s took: %w", snap.Generation, snap.Service, s.NodeName(snap.Node), err)
+				return fmt.Errorf("fetch snapshot %d of %s, taken on %s: %w", snap.Generation, snap.Service, s.NodeName(snap.Node), err)
 			}
 		}
 	}

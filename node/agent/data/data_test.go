@@ -194,7 +194,7 @@ func TestDumpLeavesRoom(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := newStore(t, nil).Dump(ctx, &state.State{}, of, Running)
-	if !disk.IsFull(err) || !strings.Contains(err.Error(), "of the 41.9 MB that are free") || roomForTest(of.Stage, 30<<20) != nil {
+	if !disk.IsFull(err) || !strings.Contains(err.Error(), "of the 41.9 MB of free disk space") || roomForTest(of.Stage, 30<<20) != nil {
 		t.Errorf("%v; afterwards: %v", err, roomForTest(of.Stage, 30<<20))
 	}
 }

@@ -189,7 +189,7 @@ func (d *Store) putFacts(ctx context.Context, t Target, facts map[string]string,
 	}
 	b, err := json.Marshal(facts) // keys sorted: the same facts are the same bytes
 	if err == nil && len(b) > maxFacts {
-		err = fmt.Errorf("%d bytes of facts, more than %d", len(b), maxFacts)
+		err = fmt.Errorf("the snapshot's metadata has %d bytes, more than the limit of %d", len(b), maxFacts)
 	}
 	if err != nil {
 		return "", err
@@ -250,7 +250,7 @@ func (d *Store) readFacts(ctx context.Context, stage Stage, root string) (map[st
 	}
 	var facts map[string]string
 	if err := json.Unmarshal(b, &facts); err != nil {
-		return nil, fmt.Errorf("read facts of snapshot: %w", err)
+		return nil, fmt.Errorf("read the snapshot's metadata: %w", err)
 	}
 	return facts, nil
 }

@@ -156,7 +156,7 @@ func (d *Store) endInPlace(ctx context.Context, t Target, snap state.Snapshot, l
 		err = t.Stage.endInPlace()
 	}
 	if err != nil {
-		return Loaded{Replaced: true}, fmt.Errorf("%w; the restore has begun to change the files, which wait in %s until it can go on", err, warm)
+		return Loaded{Replaced: true}, fmt.Errorf("%w; the restore has already changed some files, which are kept in %s until the restore can continue", err, warm)
 	}
 	return l, nil
 }

@@ -28,7 +28,7 @@ type Loaded struct {
 // Plain files are changed in place if there is no room beside them, so the caller must have saved them.
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
 	if snap.AwaitsRecovery() && t.Instance.Type == types.Volume {
-		return Loaded{}, fmt.Errorf("snapshot %d is only a step in the copy of a server's: restore the one that it came from", snap.Generation)
+		return Loaded{}, fmt.Errorf("snapshot %d is an intermediate copy of a database server's snapshot: restore the original snapshot instead", snap.Generation)
 	}
 	defer d.stages.Lock(string(t.Stage))()
 	err := d.makeWay(ctx, t, snap)
@@ -117,7 +117,7 @@ func (d *Store) LayOut(ctx context.Context, stage Stage, snap state.Snapshot) {
 		_, err = d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Warm: true})
 	}
 	if err != nil { // Load begins anew, and tells what is wrong
-		d.cfg.Log.Info("a snapshot is not laid out ahead", "service", snap.Service, "err", err)
+		d.cfg.Log.Info("cannot unpack a snapshot in advance", "service", snap.Service, "err", err)
 	}
 }
 
@@ -153,7 +153,7 @@ func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string, in
 	}
 	info, err := d.write(ctx, snap, dir, snapshotstore.RestoreOptions{Discard: true})
 	if whole, looked := d.cfg.Objects.HasTree(ctx, id); err != nil && looked == nil && !whole && !d.isOnRemote(snap) { // reading found damage: others may have it
-		d.cfg.Log.Warn("a snapshot is damaged here", "service", snap.Service, "generation", snap.Generation, "err", err)
+		d.cfg.Log.Warn("this node's copy of a snapshot is damaged", "service", snap.Service, "generation", snap.Generation, "err", err)
 		if err = d.cfg.Fetch(ctx, snap.ID, snapshotstore.FetchOptions{}); err == nil {
 			err = d.fetchFacts(ctx, snap)
 		}
@@ -166,7 +166,7 @@ func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string, in
 	}
 	diffs, err := d.cfg.Objects.VerifyState(ctx, id, dir, snapshotstore.VerifyOptions{Most: 3})
 	if err == nil && len(diffs) > 0 {
-		err = fmt.Errorf("what was restored is not the snapshot: %v", diffs)
+		err = fmt.Errorf("the restored files differ from the snapshot: %v", diffs)
 	}
 	return info.Written, err
 }

@@ -95,7 +95,7 @@ func (t Target) sparing(ctx context.Context) (_ context.Context, done func()) {
 		for hadRoom := false; ctx.Err() == nil; wait.For(ctx, mostLook/5) {
 			space, err := disk.SpaceAt(t.Instance.StateDir)
 			if err == nil && hadRoom && space.Free < leastRoom {
-				cancel(fmt.Errorf("its mirror has no room for what is overwritten during the snapshot; see isonomia df: %w", syscall.ENOSPC))
+				cancel(fmt.Errorf("the mirrored disk has no space to keep the blocks that are overwritten during the snapshot; see isonomia df: %w", syscall.ENOSPC))
 			}
 			hadRoom = space.Free >= leastRoom
 		}

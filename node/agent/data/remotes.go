@@ -112,11 +112,11 @@ func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(b
 	if there == nil {
 		return Dumped{}, withoutRemote(here)
 	}
-	return Dumped{}, fmt.Errorf("its data do not fit on the disk a second time (%w), and cannot go to %w", here, there)
+	return Dumped{}, fmt.Errorf("a second copy of the data does not fit on the disk (%w), and cannot be sent to %w", here, there)
 }
 
 func withoutRemote(full error) error {
-	return fmt.Errorf("%w; a snapshot needs no room if it can go to a remote on another disk", full)
+	return fmt.Errorf("%w; a snapshot needs no local disk space if it can be sent to a backup remote on another disk", full)
 }
 
 // growth estimates by how much a snapshot of dir grows the store. It returns 0 where no directory could crowd the disk.
@@ -146,7 +146,7 @@ func (d *Store) blameRemote(snap state.Snapshot, err error) error {
 		return RemoteError{fmt.Errorf("%s: %w", failed.Source, failed.Err)}
 	}
 	if errors.Is(err, snapshotstore.ErrMissing) {
-		return fmt.Errorf("%s: the snapshot is damaged there; isonomia backup run sends again what the files still have: %w", plan.RemoteLabel(d.remotes.Holding(snap)), err)
+		return fmt.Errorf("%s: the snapshot is damaged on that remote; isonomia backup run uploads again the parts that the service's files still contain: %w", plan.RemoteLabel(d.remotes.Holding(snap)), err)
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func withinBudget(ctx context.Context, dir string, wrote func() bool, work func(
 }
 
 func overdrawn(taken, free int64) error {
-	return fmt.Errorf("its copy is larger than the %s that it may take of the %s that are free; see isonomia df: %w",
+	return fmt.Errorf("the snapshot needs more than the %s that it may use of the %s of free disk space; see isonomia df: %w",
 		units.Bytes(taken), units.Bytes(free), syscall.ENOSPC)
 }
 
@@ -86,7 +86,7 @@ func (d *Store) roomForFiles(ctx context.Context, t Target, space disk.Space, di
 		return err
 	}
 	if err := d.admit(ctx, d.cfg.Objects.Dir(), need); err != nil {
-		return withoutRemote(fmt.Errorf("its %s do not fit on the disk a second time: %w", units.Bytes(disk.Used(ctx, dir)), err))
+		return withoutRemote(fmt.Errorf("a second copy of the data (%s) does not fit on the disk: %w", units.Bytes(disk.Used(ctx, dir)), err))
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (d *Store) roomForFiles(ctx context.Context, t Target, space disk.Space, di
 func (d *Store) dumpWithinBudget(ctx context.Context, s *state.State, t Target, dir string) (p activate.Payload, err error) {
 	if module, ok := t.Module.(activate.DumpSizer); ok {
 		if err := d.admit(ctx, dir, module.LeastDump(t.Instance)); err != nil {
-			return p, fmt.Errorf("its dump does not fit: %w, and free some room", err)
+			return p, fmt.Errorf("the dump does not fit on the disk: %w, and free some disk space", err)
 		}
 	}
 	if last, ok := s.NewestSnapshot(t.Spec.CustodyKey(), nil); ok && !types.HasPlainFiles(last.Type) {

@@ -32,7 +32,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 	}
 	for _, chosen := range paths {
 		if chosen != "." && !slices.ContainsFunc(files, func(f api.SalvagedFile) bool { return isBelow(f.Path, chosen) }) {
-			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("snapshot %d has nothing of its own at %q", stray.Generation, chosen),
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("snapshot %d has no files to recover at %q", stray.Generation, chosen),
 				Hint: "Nothing was changed. Without a path, this command lists the files."}
 		}
 	}

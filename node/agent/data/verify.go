@@ -77,7 +77,7 @@ func Hindered(err error) bool {
 func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
 	server, onServer := t.Module.(activate.TestLoader)
 	if onServer && !runner.CanIsolate() {
-		return activate.Untried(errors.New("this agent may not make the namespaces that take the network from a scratch server"))
+		return activate.Untried(errors.New("this agent is not permitted to create the namespaces that isolate a temporary test server from the network"))
 	}
 	if snap.Encrypted {
 		if _, err := d.Key(ctx, t.Spec.CustodyKey()); err != nil {
@@ -97,7 +97,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 		}
 		return server.TestLoad(ctx, t.Instance, p, dir)
 	case types.Of(t.Instance.Type).HasLogin(): // Load would reach the real server
-		return activate.Untried(fmt.Errorf("type %s has no scratch server", t.Instance.Type))
+		return activate.Untried(fmt.Errorf("type %s cannot start a temporary server for a test restore", t.Instance.Type))
 	}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (d *Store) MakeRoomForTest(ctx context.Context, stage Stage, need int64) {
 
 func roomForTest(stage Stage, need int64) error {
 	if err := disk.WithinBudget(string(stage), need); err != nil {
-		return fmt.Errorf("no room for a scratch instance in %s: %w", stage, err)
+		return fmt.Errorf("not enough disk space for a test restore in %s: %w", stage, err)
 	}
 	return nil
 }

@@ -56,9 +56,9 @@ type MemoryError struct {
 
 func (e *MemoryError) Error() string {
 	if e.Had == 0 {
-		return fmt.Sprintf("the %s was killed because the machine had no more memory to spare", e.Work)
+		return fmt.Sprintf("the %s was killed because the machine ran out of free memory", e.Work)
 	}
-	return fmt.Sprintf("the %s was killed at %d MiB, because the machine had no more memory to spare", e.Work, e.Had>>20)
+	return fmt.Sprintf("the %s was killed at %d MiB, because the machine ran out of free memory", e.Work, e.Had>>20)
 }
 
 // Run calls work with a context whose programs belong to a new chore. It returns nil unless work has failed for lack of memory.

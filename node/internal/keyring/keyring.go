@@ -8,7 +8,7 @@ import (
 )
 
 // ErrExposed refuses to seal. A call to the leader is repeated after it, so its handler seals before it changes anything.
-var ErrExposed = &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
+var ErrExposed = &api.Error{Code: api.CodeNoQuorum, Message: "the cluster is replacing its keys, because a removed manager node knows them", Hint: "Try again in a moment."}
 
 // Keys are the managers' keys of some cluster at some time. They may be outdated, so they only open.
 type Keys [][]byte

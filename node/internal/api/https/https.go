@@ -91,9 +91,9 @@ func (l *listener) condition(err error) health.Listener {
 func (l *listener) status(err error) string {
 	switch serving := l.serving.Load(); {
 	case serving && err != nil:
-		return "HTTPS keeps its present certificate: " + err.Error()
+		return "HTTPS keeps its current certificate: " + err.Error()
 	case serving:
-		return "HTTPS is served on " + l.Listen + ", with a certificate until " + l.cert.Load().Leaf.NotAfter.Format(time.DateOnly)
+		return "HTTPS is served on " + l.Listen + ", with a certificate valid until " + l.cert.Load().Leaf.NotAfter.Format(time.DateOnly)
 	case err != nil:
 		return "HTTPS is not served, and the agent keeps trying: " + err.Error()
 	}
@@ -120,7 +120,7 @@ func (l *listener) listen(ctx context.Context, server *sync.WaitGroup) error {
 
 func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	node := l.State().Nodes.At(l.Node)
-	site := web.Site{API: l.API, Admit: l.admit, HostHint: "Give the name to the agent: --https-name NAME.", Serves: func(host string) bool {
+	site := web.Site{API: l.API, Admit: l.admit, HostHint: "Add this host name to the agent's options: --https-name NAME.", Serves: func(host string) bool {
 		return l.cert.Load().Leaf.VerifyHostname(host) == nil || slices.Contains(l.namesOf(node), host)
 	}}
 	if node.Server { // a worker must not ask people for their tokens

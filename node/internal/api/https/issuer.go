@@ -69,7 +69,7 @@ func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 		}
 	}
 	if err != nil {
-		return answer, &api.Error{Code: api.CodeUnreachable, Message: "no manager signs certificates for HTTPS: " + err.Error(), Hint: "A voter with this release must be up; see isonomia members."}
+		return answer, &api.Error{Code: api.CodeUnreachable, Message: "no manager node is available to sign a certificate for HTTPS: " + err.Error(), Hint: "A voting node with this release must be up; see isonomia members."}
 	}
 	return answer, nil
 }
@@ -78,7 +78,7 @@ func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 func (i Issuer) SignHere(node string, req Request) (Answer, error) {
 	s := i.State()
 	if !s.IsMember(node) {
-		return Answer{}, &api.Error{Code: api.CodeDenied, Message: "only members get certificates"}
+		return Answer{}, &api.Error{Code: api.CodeDenied, Message: "only members of the cluster can get certificates"}
 	}
 	keys, err := i.Keys(s.Cluster)
 	if err != nil {

@@ -47,7 +47,7 @@ func (s Settings) Check() error {
 	case invalid >= 0:
 		return fmt.Errorf("%q is not a host name or an IP address (--https-name)", s.Names[invalid])
 	case len(s.Names) > maxExtraNames:
-		return fmt.Errorf("a node has at most %d further names (--https-name)", maxExtraNames)
+		return fmt.Errorf("a node can have at most %d additional host names (--https-name)", maxExtraNames)
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (u *Upload) Finish(offset int64, rest io.Reader) (string, error) {
 	return u.result, u.err
 }
 
-var errConsumerEnded = errors.New("the consumer has ended")
+var errConsumerEnded = errors.New("the receiver of the upload has stopped reading")
 
 // appender passes on those bytes of a request that no other has brought.
 type appender struct {

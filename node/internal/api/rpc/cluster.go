@@ -142,7 +142,7 @@ func whyUnanswered(err error) string {
 	case errors.As(err, new(AbsentError)):
 		return err.Error()
 	case errors.Is(err, peer.ErrNoRoute):
-		return "its release is too old"
+		return "the node's release is too old"
 	}
 	return Silent
 }

@@ -90,7 +90,7 @@ func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, her
 		return answer, repeatable && refusal.Code == api.CodeNoQuorum, err
 	case !repeatable:
 		return answer, false, &api.Error{Code: api.CodeNoQuorum, Message: "the leader's answer was lost: " + err.Error(),
-			Hint: "It may have carried out the request. Check that before you try again."}
+			Hint: "The leader may have carried out the request. Check that before you try again."}
 	}
 	return answer, true, err
 }

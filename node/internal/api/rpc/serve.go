@@ -64,7 +64,7 @@ func (g Gate) admit(ctx context.Context, from Callers, request any) error {
 		system, service := about.service()
 		return g.User(ctx, system, service)
 	}
-	return &api.Error{Code: api.CodeDenied, Message: "no node may ask for that"}
+	return &api.Error{Code: api.CodeDenied, Message: "this request is not allowed from another node"}
 }
 
 // Serve answers the call with f.

@@ -235,13 +235,13 @@ func TestBadRemotesAreRefused(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		other, yes, decade := t.TempDir(), true, 87600*time.Hour
 		for want, req := range map[string]api.RemoteRequest{
-			"name of a remote":    {Name: "sftp://me:password@host/", URL: other},
-			"remote far already":  {Name: "twice", URL: s.dir + "/"},
-			"URL":                 {Name: "x"},
-			"--keep":              {Name: "x", URL: other, Keep: new(time.Duration)},
-			"--lock":              {Name: "x", URL: other, Lock: &decade},
-			"JSON object":         {Name: "x", URL: other, Login: []byte(`"password"`)},
-			"--recovery-key-file": {Name: "x", URL: other, ReadOnly: &yes},
+			"name for a backup remote": {Name: "sftp://me:password@host/", URL: other},
+			"remote far already":       {Name: "twice", URL: s.dir + "/"},
+			"URL":                      {Name: "x"},
+			"--keep":                   {Name: "x", URL: other, Keep: new(time.Duration)},
+			"--lock":                   {Name: "x", URL: other, Lock: &decade},
+			"JSON object":              {Name: "x", URL: other, Login: []byte(`"password"`)},
+			"--recovery-key-file":      {Name: "x", URL: other, ReadOnly: &yes},
 		} {
 			if _, err := s.Add(t.Context(), req); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "password") {
 				t.Errorf("want %q, got %v", want, err)

@@ -14,7 +14,7 @@ import (
 
 const managersKeySize = 32
 
-var errSealed = errors.New("its login and keys were lost with the managers")
+var errSealed = errors.New("the backup remote's credentials and keys were lost with the manager nodes")
 
 // credentials are the content of state.RemoteConfig.Secret.
 type credentials struct {

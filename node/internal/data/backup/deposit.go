@@ -38,7 +38,7 @@ func (m *Manager) withRemote(ctx context.Context, name string, f func(context.Co
 		w, _ = found.(*worker)
 		return w != nil && !w.superseded(m.cfg.Replica.State())
 	}) {
-		return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("no leader works on remote %.80q", name)}
+		return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("no leader is currently handling backup remote %.80q", name)}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -73,9 +73,9 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	name, kept := q.Snapshot.Remote, s.Snapshots.At(q.Snapshot.Key())
 	switch {
 	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
-		return 0, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %.80q does not take these data", name)}
+		return 0, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %.80q does not accept this service's data", name)}
 	case q.Purpose == forEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !plan.MayEvict(s, node, kept)):
-		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot is needed where it is, or has been dropped"}
+		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot must stay on its node, or has been deleted"}
 	}
 	err = m.withRemote(ctx, name, func(ctx context.Context, w *worker, r *Reader) (err error) {
 		w.uploading.RLock()
@@ -96,7 +96,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 			return err
 		}
 		if !wait.Retry(ctx, claimPatience, claimLook, w.backingUp.TryLock) { // the node has other ways to make room meanwhile
-			return &api.Error{Code: api.CodeConflict, Message: "a long backup is under way"}
+			return &api.Error{Code: api.CodeConflict, Message: "a long-running backup is in progress"}
 		}
 		defer w.backingUp.Unlock()
 		_, err = w.propose(ctx, state.EvictSnapshot{Key: kept.Key(), ID: kept.ID, Node: node, Remote: name, Claim: w.claim})
@@ -111,7 +111,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 func (w *worker) deposit(ctx context.Context, r *Reader, s *state.State, node string, q DepositRequest) (sent int64, _ error) {
 	if r.url.Scheme == remote.Directory { // the next leader must find it
 		if others := w.cfg.NotSharing(ctx, w.remote.Name); len(others) > 0 {
-			return 0, fmt.Errorf("its directory is not seen on %s: mount it on all managers", some(others, shownNames, ", "))
+			return 0, fmt.Errorf("the remote's directory is not visible on %s: mount it on all managers", some(others, shownNames, ", "))
 		}
 	}
 	d, err := depositOf(q.Snapshot)
@@ -216,7 +216,7 @@ func (m *Manager) writeOff(ctx context.Context, name string, snaps []state.Snaps
 		if index, err = m.propose(ctx, cmd); err != nil {
 			return 0, err
 		}
-		m.cfg.Emit(api.Event{Kind: api.EventBackup, Message: fmt.Sprintf("remote %s: it no longer counts as the holder of %s", name, count(len(part), "damaged snapshot"))})
+		m.cfg.Emit(api.Event{Kind: api.EventBackup, Message: fmt.Sprintf("remote %s: the cluster no longer relies on this remote for %s", name, count(len(part), "damaged snapshot"))})
 	}
 	return index, nil
 }

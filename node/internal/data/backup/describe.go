@@ -37,7 +37,7 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 	case record.Index < requested && task.Writes() && !r.Writable():
 		out.Failure, out.Hint = health.WhyReadOnly(r), health.TakeOverHint(name)
 	case !known || record.Requested < requested:
-		out.Failure = "it has been removed"
+		out.Failure = "the remote has been removed"
 	case record.Index < requested:
 		return out, false
 	case record.Failure.Cause != "":
@@ -146,8 +146,8 @@ func describeBackup(remote string, b Backup, damage error) api.Backup {
 // consequences tells the operator of a new writable remote what it does, and does not do.
 func consequences(s *state.State) (warnings []string) {
 	const (
-		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused; offsite = false leaves it out"
-		unmanaged = "not backed up, because they declare no data to manage: %s. If one keeps data, give it a state block"
+		restarted = "a daily snapshot will restart %s. With state { freeze = true } a service is only paused; offsite = false excludes it from backups"
+		unmanaged = "not backed up, because they declare no data to manage: %s. If one of these services stores data, give it a state block"
 		optedOut  = "not backed up, because of offsite = false: %s"
 		carried   = "backed up with their server, despite offsite = false: %s"
 	)
@@ -172,8 +172,8 @@ func consequences(s *state.State) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf(text, some(slices.Compact(services[text]), shownNames, ", ")))
 	}
 	if s.Cluster.Recovery.Confirmed.IsZero() {
-		warnings = append(warnings, "only the recovery key opens these backups once the cluster is lost, and nobody has confirmed saving it. "+
-			"Make a new one with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
+		warnings = append(warnings, "only the recovery key can decrypt these backups if the cluster is lost, and nobody has confirmed saving it. "+
+			"Make a new key with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
 	}
 	return warnings
 }

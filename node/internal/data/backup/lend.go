@@ -37,7 +37,7 @@ func Borrow[Q any](ctx context.Context, w io.Writer, call rpc.Call[Q, rpc.Stream
 // failed gets the cause of either.
 func (r *Reader) Lend(ctx context.Context, w io.Writer, scope repository.Scope, ids []snapshotstore.ID, failed func(error)) error {
 	if len(ids) > maxLent {
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d objects at once", maxLent)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a request can ask for at most %d objects", maxLent)}
 	}
 	return r.repo.Send(ctx, w, scope, ids, func(err error) error {
 		if failed(err); unreadable(err) && !remoteFails(err) {
@@ -61,7 +61,7 @@ func (m *Manager) Lend(ctx context.Context, w io.Writer, node string, q ObjectsR
 func (m *Manager) lend(ctx context.Context, w io.Writer, q ObjectsRequest) error {
 	return m.withRemote(ctx, q.Remote, func(ctx context.Context, _ *worker, r *Reader) error {
 		return r.Lend(ctx, w, ScopeOf(q.Component), q.IDs, func(err error) {
-			m.cfg.Log.Warn("reading a snapshot from a remote", "remote", q.Remote, "of", q.Component, "err", err)
+			m.cfg.Log.Warn("cannot read a snapshot from a backup remote", "remote", q.Remote, "of", q.Component, "err", err)
 		})
 	})
 }

@@ -113,7 +113,7 @@ func (m *Manager) serve(ctx context.Context, s *state.State, name string) {
 		}
 	})
 	if err := w.run(ctx); err != nil && ctx.Err() == nil && !w.superseded(m.cfg.Replica.State()) {
-		m.cfg.Log.Warn("working on a remote", "remote", name, "err", err)
+		m.cfg.Log.Warn("a task on a backup remote failed", "remote", name, "err", err)
 		wait.For(ctx, restartPause)
 	}
 }

@@ -30,10 +30,10 @@ const (
 var (
 	markerName = regexp.MustCompile(`^writers/[0-8]\d{7}-[\w.-]+-\d{20}$`)
 
-	errTakenOver  = errors.New("another cluster has taken it over")
-	errHalfTaken  = errors.New("a take-over by this cluster was interrupted, or a clone of this cluster writes there")
-	errClaimEnded = errors.New("the claim on the remote has ended")
-	errEmptied    = fmt.Errorf("%w: it holds nothing of this cluster any more", remote.ErrMissing)
+	errTakenOver  = errors.New("another cluster has taken over this backup remote")
+	errHalfTaken  = errors.New("this cluster was interrupted while taking over the backup remote, or a clone of this cluster writes to it")
+	errClaimEnded = errors.New("this cluster's permission to write to the backup remote has ended")
+	errEmptied    = fmt.Errorf("%w: the remote no longer contains any data of this cluster", remote.ErrMissing)
 )
 
 func marker(owner string, epoch uint64) string {

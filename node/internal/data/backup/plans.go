@@ -21,7 +21,7 @@ func (m *Manager) Plan(ctx context.Context, req api.RemotePlanRequest) (api.Remo
 	case req.Prune != nil:
 		return m.planPrune(ctx, *req.Prune)
 	case req.Remove == "":
-		return api.RemotePlan{}, &api.Error{Code: api.CodeUsage, Message: "the request must have set, prune or remove"}
+		return api.RemotePlan{}, &api.Error{Code: api.CodeUsage, Message: "the request must contain one of the fields set, prune and remove"}
 	}
 	s := m.cfg.Replica.State()
 	_, err := Named(s, req.Remove)
@@ -46,7 +46,7 @@ func Removal(s *state.State, name string, dropSnapshots bool, seal string) (stat
 	case !cmd.DropSnapshots:
 	case !dropSnapshots:
 		return cmd, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("only remote %s has these snapshots: %s", name, withAges(p.Snapshots)),
-			Hint: "Keep it until they expire: isonomia backup remote set " + name + " --read-only. Or give them up with --drop-snapshots."}
+			Hint: "Keep the remote until the snapshots expire: isonomia backup remote set " + name + " --read-only. Or discard them with --drop-snapshots."}
 	case seal != "" && seal != p.Seal:
 		return cmd, stalePlan(name)
 	}
@@ -126,6 +126,6 @@ func exceeds(now, agreed api.RemotePlan) bool {
 }
 
 func stalePlan(name string) error {
-	return &api.Error{Code: api.CodeStale, Message: "nothing was changed: the plan for remote " + name + " no longer names what would be given up",
+	return &api.Error{Code: api.CodeStale, Message: "nothing was changed: the plan for remote " + name + " no longer matches what would be discarded",
 		Hint: "Repeat the command to see the new plan."}
 }

@@ -71,7 +71,7 @@ func (m *Manager) withWritable(ctx context.Context, name string, f func(context.
 
 // ReadOnlyError refuses a task that writes.
 func ReadOnlyError(r state.Remote) error {
-	return &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To take it over: " + health.TakeOverHint(r.Name)}
+	return &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To let this cluster write to the remote: " + health.TakeOverHint(r.Name)}
 }
 
 func showInventories(all ...repository.Inventory) (shown []api.RemoteSnapshot) {
@@ -141,7 +141,7 @@ func (p *pruning) droppedRefs() []repository.BackupRef {
 
 func (p *pruning) describeSpared() (text string) {
 	if p.sparedLast > 0 {
-		text += fmt.Sprintf("; %s missing here, but still listed (see --drop-snapshots)", count(p.sparedLast, "snapshot"))
+		text += fmt.Sprintf("; %s missing on this remote, but still listed (see --drop-snapshots)", count(p.sparedLast, "snapshot"))
 	}
 	if p.sparedForeign > 0 {
 		text += fmt.Sprintf("; %s kept for other clusters (see --former-writers)", count(p.sparedForeign, "snapshot"))

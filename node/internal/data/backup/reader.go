@@ -129,7 +129,7 @@ func (r *Reader) Newest(ctx context.Context) (b Backup, skipped []error, err err
 func (r *Reader) State(ctx context.Context, b Backup) (*state.State, error) {
 	checkpoint, err := r.repo.Bytes(ctx, StateScope, b.checkpoint)
 	if err != nil {
-		return nil, fmt.Errorf("read the State in backup %s: %w", b.ID, err)
+		return nil, fmt.Errorf("read the cluster state in backup %s: %w", b.ID, err)
 	}
 	return codec.ReadState(bytes.NewReader(checkpoint))
 }

@@ -50,15 +50,15 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 	req.ReadOnly = cmp.Or(req.ReadOnly, new(bool))
 	switch {
 	case s.Version < state.RemotesVersion:
-		return out, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know remotes", Hint: "Upgrade every node first; isonomia members shows their versions."}
+		return out, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support backup remotes", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidName(req.Name): // it may be a URL with a password
-		return out, &api.Error{Code: api.CodeUsage, Message: "that cannot be the name of a remote", Hint: "Use lower-case letters, digits and hyphens: isonomia backup remote add NAME URL"}
+		return out, &api.Error{Code: api.CodeUsage, Message: "that is not a valid name for a backup remote", Hint: "Use lower-case letters, digits and hyphens: isonomia backup remote add NAME URL"}
 	case s.Remotes.Has(req.Name):
 		return out, &api.Error{Code: api.CodeConflict, Message: "there is a remote " + req.Name + " already", Hint: "To change it, see isonomia backup remote set --help."}
 	case s.Remotes.Len() >= state.MaxRemotes:
-		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there are %d remotes, the most there may be", state.MaxRemotes)}
+		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the cluster already has %d backup remotes, which is the maximum", state.MaxRemotes)}
 	case *req.ReadOnly != (req.RecoveryKey != ""):
-		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file belong together: the key of the cluster that wrote the backups opens them", Hint: adoptHint(req.Name)}
+		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file must be used together: existing backups can be decrypted only with the key of the cluster that wrote them", Hint: adoptHint(req.Name)}
 	}
 	c := &change{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
 	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: plan.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: plan.KeyHolders(s.Cluster)}
@@ -67,7 +67,7 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 
 func adoptHint(name string) string {
 	return fmt.Sprintf("To read a remote that has backups: isonomia backup remote add %[1]s URL --read-only --recovery-key-file FILE. "+
-		"To take it over afterwards: isonomia backup remote set %[1]s --writable", name)
+		"To write to it afterwards: isonomia backup remote set %[1]s --writable", name)
 }
 
 // Set changes a remote. It contacts the remote only for what could fail there.
@@ -90,7 +90,7 @@ func (m *Manager) changeOf(req api.RemoteRequest) (c *change, err error) {
 	}
 	if c.creds, err = openCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %s: %v", c.Name, err),
-			Hint: "Give both again with --login and --recovery-key-file FILE, or remove the remote and add another place."}
+			Hint: "Provide the credentials and the key again with --login and --recovery-key-file FILE, or remove the remote and add one at another location."}
 	}
 	return c, nil
 }
@@ -118,12 +118,12 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 	}
 	if c.Writable() && c.url.Scheme == remote.Directory && (c.takesOver() || c.req.URL != "") {
 		if others := m.cfg.NotSharing(ctx, c.Name); len(others) > 0 {
-			c.warnings = append(c.warnings, fmt.Sprintf("the managers do not share the directory %s: what the leader writes there is not seen on %s. "+
-				"Backups fail while one of these leads. Mount the same directory on all, or use sftp:// or s3://", c.url.Path, some(others, shownNames, ", ")))
+			c.warnings = append(c.warnings, fmt.Sprintf("the managers do not share the directory %s: what the leader writes there is not visible on %s. "+
+				"Backups fail while one of those nodes is the leader. Mount the same directory on all managers, or use sftp:// or s3://", c.url.Path, some(others, shownNames, ", ")))
 		}
 	}
 	if len(found.LeftBehind) > 0 {
-		c.warnings = append(c.warnings, fmt.Sprintf("%s lacks the backups of %s", c.URL, withAges(found.LeftBehind)))
+		c.warnings = append(c.warnings, fmt.Sprintf("%s does not contain the backups of %s", c.URL, withAges(found.LeftBehind)))
 	}
 	if c.takesOver() {
 		c.warnings = append(c.warnings, consequences(c.s)...)
@@ -167,7 +167,7 @@ func (c *change) readLogin() error {
 	}
 	managers := plan.Managers(c.s.Cluster)
 	if c.LoginCA != "" && c.LoginCA != managers && reflect.DeepEqual(login, c.creds.Login) {
-		c.warnings = append(c.warnings, "this is the login that a removed manager knows; it is no longer listed as a problem")
+		c.warnings = append(c.warnings, "a removed manager node knows these same credentials, but this is no longer listed as a problem")
 	}
 	if c.creds.Login, c.LoginCA = login, managers; c.url.Scheme == remote.Directory {
 		c.LoginCA = ""
@@ -193,7 +193,7 @@ func (c *change) readSettings() error {
 	case c.Rate != 0 && c.Rate < lowestRate:
 		return errors.New("--limit-rate must be at least 1kB, or 0 for no limit")
 	case c.req.Lock != nil && c.Lock > 0 && c.Lock < 2*plan.BackupEvery:
-		c.warnings = append(c.warnings, "locks are extended with each backup, which may be a day apart: so short a lock can run out in between")
+		c.warnings = append(c.warnings, "object locks are extended with each backup, and backups may be a day apart, so a lock this short can expire between two backups")
 	}
 	return nil
 }
@@ -299,13 +299,13 @@ func (c *change) explain(err error) error {
 	switch {
 	case errors.Is(err, repository.ErrForeign):
 		e.Code, e.Hint = api.CodeConflict, "Choose an empty directory or prefix. "+adoptHint(c.Name)
-		e.Message = c.URL + " holds the backups of another cluster, or of a remote that was removed"
+		e.Message = c.URL + " contains the backups of another cluster, or of a remote that was removed"
 	case errors.Is(err, repository.ErrUnknownKey):
-		e.Message, e.Hint = "remote "+c.Name+" has backups under a key that this cluster lacks", "Add --recovery-key-file FILE, with the key of the cluster that wrote last."
+		e.Message, e.Hint = "remote "+c.Name+" has backups that are encrypted with a key that this cluster does not have", "Add --recovery-key-file FILE, with the key of the cluster that wrote last."
 	case errors.Is(err, repository.ErrUnsigned):
-		e.Hint = "If you trust everybody who could write there, add --allow-unsigned."
+		e.Hint = "If you trust everybody who could write to the remote, add --allow-unsigned."
 	case c.url.Scheme == remote.Directory && !errors.Is(err, repository.ErrWrongKey):
-		e.Hint = "The directory is that of the leader's machine; isonomia members shows which that is."
+		e.Hint = "The path refers to a directory on the leader's machine; isonomia members shows which node is the leader."
 	}
 	return e
 }

@@ -216,7 +216,7 @@ func TestBackupOfWALIsFenced(t *testing.T) {
 		"taken it over": func(t *testing.T, store remote.Store) {
 			must(t, putMarker(t.Context(), store, marker("00000009-other.x", 1)))
 		},
-		"holds nothing": func(t *testing.T, store remote.Store) {
+		"no longer contains any data": func(t *testing.T, store remote.Store) {
 			all, err := store.List(t.Context(), "")
 			must(t, err)
 			for _, o := range all {

@@ -152,8 +152,8 @@ func (c *change) storedBackups(ctx context.Context) ([]plan.StoredBackup, error)
 func (c *change) permit(ctx context.Context, found survey) error {
 	for _, snap := range found.released {
 		if c.s.Custody.At(snap.CustodyKey()).Restores(snap) && namesAll(found.Snapshots, showSnapshot(snap)) {
-			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s lacks snapshot %d, which %s needs", c.URL, snap.Generation, snap.Service),
-				Hint: "Let its restore end, or restore another."}
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s does not contain snapshot %d, which %s needs", c.URL, snap.Generation, snap.Service),
+				Hint: "Wait until the restore has finished, or restore a different snapshot."}
 		}
 	}
 	switch {
@@ -163,12 +163,12 @@ func (c *change) permit(ctx context.Context, found survey) error {
 			return stalePlan(c.Name)
 		}
 	case len(found.Snapshots) > 0 && !c.req.DropSnapshots:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s lacks snapshots that only remote %s has: %s", c.URL, c.Name, withAges(found.Snapshots)),
-			Hint: "Copy or mount the remote's files there first, or add the place as another remote. Or give them up with --drop-snapshots."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is missing snapshots that only remote %s has: %s", c.URL, c.Name, withAges(found.Snapshots)),
+			Hint: "Copy or mount the remote's files at the new location first, or add that location as another remote. Or discard the snapshots with --drop-snapshots."}
 	case found.Writer != nil && found.Writer.SinceRecovery && !c.req.DisplaceWriter:
 		return &api.Error{Code: api.CodeConflict,
-			Message: fmt.Sprintf("another cluster has backed up to remote %s since this one was recovered, last %s ago", c.Name, ageOf(*found.Writer.LastBackup)),
-			Hint:    "In a fire drill, leave the remote read-only. To end that cluster's backups all the same, add --displace-writer."}
+			Message: fmt.Sprintf("another cluster has backed up to remote %s since this cluster was recovered, most recently %s ago", c.Name, ageOf(*found.Writer.LastBackup)),
+			Hint:    "If you are only testing a recovery, leave the remote read-only. To stop the other cluster's backups anyway, add --displace-writer."}
 	}
 	return nil
 }

@@ -195,8 +195,8 @@ func (w *worker) tampering(ctx context.Context) (state.RemoteFailure, error) {
 	own := slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == name })
 	for i, o := range objects {
 		if own >= 0 && o.Hidden && !strings.HasPrefix(o.Name, remote.ProbePrefix) && (i == own || o.Modified.After(objects[own].Modified)) {
-			return state.RemoteFailure{Cause: state.CauseLogin, Since: time.Now().UTC(), Message: "somebody with a login, or an expiry rule, has deleted or overwritten " +
-				o.Name + "; the backups are whole only because the bucket keeps versions"}, nil
+			return state.RemoteFailure{Cause: state.CauseLogin, Since: time.Now().UTC(), Message: "somebody with the bucket's credentials, or an expiry rule, has deleted or overwritten " +
+				o.Name + "; the backups are intact only because the bucket keeps versions"}, nil
 		}
 	}
 	return state.RemoteFailure{}, err
@@ -214,7 +214,7 @@ func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.R
 		return state.RemoteFailure{}
 	case len(found.Broken) == 0 && len(found.BrokenDeposits) > 0:
 		damage.Cause = state.CauseLost
-		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" that it holds in place of a node cannot be restored in full")
+		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" that the remote stores instead of a node cannot be restored in full")
 	case len(found.Broken) == 0:
 	case len(refs) > 0 && has(found.Broken, refs[0]):
 		texts = slices.Insert(texts, 0, "the newest backup cannot be restored in full")
@@ -223,7 +223,7 @@ func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.R
 		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest can")
 	}
 	if len(found.BrokenDeposits) > 0 {
-		texts[0] += " (try isonomia backup run first: it sends again what the services' files still have)"
+		texts[0] += " (try isonomia backup run first: it uploads again the parts that the services' files still contain)"
 	}
 	damage.Message = brief(some(texts, shownDamages, "; "))
 	return damage

@@ -87,7 +87,7 @@ func (w *worker) run(ctx context.Context) (err error) {
 	if errors.Is(err, errTakenOver) {
 		cfg := w.remote.RemoteConfig
 		cfg.ReadOnly, cfg.Since = state.ReadOnlyTakenOver, time.Now().UTC()
-		w.emit(api.EventBackupFailed, "%v; it is read-only here now", err)
+		w.emit(api.EventBackupFailed, "%v; this cluster now treats the remote as read-only", err)
 		_, err = w.propose(ctx, state.SetRemote{Config: cfg, Revision: w.remote.Revision})
 	}
 	return err
@@ -113,7 +113,7 @@ func (w *worker) rotateKey(ctx context.Context) error {
 	if cfg.Secret, err = creds.seal(cfg.Name, w.keyring()); err != nil {
 		return err
 	}
-	w.emit(api.EventBackup, "further backups get a new key")
+	w.emit(api.EventBackup, "future backups are encrypted with a new key")
 	_, err = w.propose(ctx, state.SetRemote{Config: cfg, Revision: w.remote.Revision})
 	return err
 }
@@ -161,7 +161,7 @@ func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteT
 	case errors.Is(err, errTakenOver) || errors.Is(err, errClaimEnded):
 		return err
 	case causeOf(err) == state.CauseMissing && w.remote.Writable(): // no hint to paste: that would fill a bare mount point
-		err = fmt.Errorf("%w (only if you mean to write there all the same: %s)", err, health.TakeOverHint(w.remote.Name))
+		err = fmt.Errorf("%w (if you want to write to this remote anyway: %s)", err, health.TakeOverHint(w.remote.Name))
 	}
 	now := time.Now().UTC()
 	record := state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: failureOf(err, now)}
@@ -266,7 +266,7 @@ func (w *worker) record(ctx context.Context, task state.RemoteTask, record state
 		return err
 	}
 	w.tellChange(before.Tasks[task].Failure, record.Failure, "the "+string(task)+" failed", "the "+string(task)+" works again")
-	w.tellChange(before.Damage, c.Damage, "it is damaged", "it is whole again")
+	w.tellChange(before.Damage, c.Damage, "the stored backups are damaged", "the stored backups are intact again")
 	return nil
 }
 

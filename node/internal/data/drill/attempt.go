@@ -84,11 +84,11 @@ func (a *attempt) open(ctx context.Context) error {
 	subject, deployed := plan.DrillSubject(s, a.subject.System, a.subject.Service)
 	switch {
 	case a.begun.Attempts > maxAttempts:
-		return fmt.Errorf("it was interrupted %d times", maxAttempts)
+		return fmt.Errorf("the restore drill was interrupted %d times", maxAttempts)
 	case !deployed || subject.CustodyKey() != a.subject.CustodyKey() || !s.Remotes.Has(a.begun.Remote):
-		return errors.New("the service or the remote is gone")
+		return errors.New("the service or the backup remote no longer exists")
 	case !plan.Verifiable(subject.Spec.Type):
-		return fmt.Errorf("a service of type %s cannot be cut off from production", subject.Spec.Type)
+		return fmt.Errorf("a service of type %s cannot be isolated from production for a restore drill", subject.Spec.Type)
 	}
 	a.subject = subject
 	a.tell(api.DrillEvent{Step: "reading remote " + a.begun.Remote})
@@ -107,7 +107,7 @@ func (a *attempt) read(ctx context.Context) error {
 		return err
 	}
 	if last := s.Remotes.At(a.begun.Remote); last.Writable() && last.Last.ID != "" && !slices.ContainsFunc(refs, func(r repository.BackupRef) bool { return r.ID == last.Last.ID }) {
-		return fmt.Errorf("%w: the newest backup, %s, is gone", repository.ErrDamaged, last.Last.ID)
+		return fmt.Errorf("%w: the newest backup, %s, is missing", repository.ErrDamaged, last.Last.ID)
 	}
 	if a.begun.Random {
 		rand.Shuffle(len(refs), func(i, j int) { refs[i], refs[j] = refs[j], refs[i] })
@@ -121,7 +121,7 @@ func (a *attempt) read(ctx context.Context) error {
 			return err
 		}
 		if b.Cluster != s.Cluster.ID && s.Remotes.At(a.begun.Remote).ReadOnly == state.ReadOnlyChosen {
-			return errors.New("the remote holds the backups of another cluster")
+			return errors.New("the remote contains the backups of another cluster")
 		}
 		if len(b.SnapshotsOf(component))+len(b.SnapshotsOf(a.subject.Carrier)) == 0 {
 			continue
@@ -138,5 +138,5 @@ func (a *attempt) read(ctx context.Context) error {
 		}
 	}
 	a.backup = ""
-	return fmt.Errorf("the remote has no copy of %s yet; isonomia backup run makes one", a.subject.Service)
+	return fmt.Errorf("the remote has no backup of %s yet; isonomia backup run makes one", a.subject.Service)
 }

@@ -64,7 +64,7 @@ func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
 		case err != nil:
 			incomplete[r.Service] = fmt.Sprintf("%v: %v", errIncomplete, err)
 		case r.Managed && !m.Carried && m.Snapshot.ID == "":
-			a.scope.LeftOut[r.Service] = "the backup has no data of it, so it started empty"
+			a.scope.LeftOut[r.Service] = "the backup has no data for this service, so it started empty"
 		}
 		a.members[r.Service] = m
 	}
@@ -98,7 +98,7 @@ func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
 	if today, _ := plan.DrillSubject(s, r.System, r.Service); now == then || now == "" || r.Spec.Package == today.Spec.Package {
 		return now
 	}
-	a.notef("the backup has an earlier package of %s, so the present verify command did not run", r.Service)
+	a.notef("the backup has an earlier package of %s, so the current verify command did not run", r.Service)
 	return then
 }
 
@@ -111,7 +111,7 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 		m.Verify = a.verifyFor(r).Words()
 	}
 	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(b.Packages, tree) }) {
-		return m, fmt.Errorf("it lacks a package of %s", r.Service)
+		return m, fmt.Errorf("the backup is missing a package of %s", r.Service)
 	}
 	switch snaps := b.SnapshotsOf(r.CustodyKey()); {
 	case !r.Managed:
@@ -120,7 +120,7 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 	case len(snaps) > 0:
 		m.Snapshot = snapshotFor(snaps, isTested)
 		if m.Keys = a.reader.SnapshotKeys(a.then, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
-			return m, fmt.Errorf("it lacks the key of the snapshots of %s", r.Service)
+			return m, fmt.Errorf("the backup is missing the encryption key for the snapshots of %s", r.Service)
 		}
 	}
 	m.Secrets, err = secrets.ValuesOf(a.then, a.reader.ManagersKeys, r)

@@ -134,7 +134,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 			if queue != nil && !d.cfg.Replica.IsLeader() {
 				return peer.ErrNoLeader
 			} else if queue != nil {
-				tell(api.DrillEvent{Step: "waiting for another drill"})
+				tell(api.DrillEvent{Step: "waiting for another restore drill to finish"})
 			}
 		}
 	}
@@ -144,10 +144,10 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
 	r, ok := plan.DrillSubject(s, asked.System, asked.Service)
 	if !ok && asked.Service == state.MirrorService {
-		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " is only a disk, and has no backups of its own", Hint: "Drill the data on it: isonomia backup status lists them."}
+		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " is only a disk, and has no backups of its own", Hint: "Run the drill for a service whose data is on that disk; isonomia backup status lists the services."}
 	}
 	if !ok {
-		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " has no managed state, so it has no backups", Hint: "Drill a service that isonomia backup status lists."}
+		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " has no managed data, so it has no backups", Hint: "Run the drill for a service that isonomia backup status lists."}
 	}
 	if !s.Custody.Has(r.CustodyKey()) {
 		return r, &api.Error{Code: api.CodeConflict, Message: asked.Service + " has not run yet, so it has no data", Hint: "See isonomia status."}
@@ -162,7 +162,7 @@ func requestFor(s *state.State, asked api.DrillRequest) (request, error) {
 	switch {
 	case err != nil:
 	case len(remotes) == 0:
-		err = &api.Error{Code: api.CodeConflict, Message: "a drill restores from a remote, and there is none",
+		err = &api.Error{Code: api.CodeConflict, Message: "a drill restores from a backup remote, but the cluster has no remote",
 			Hint: "Add one: isonomia backup remote add NAME URL. isonomia check --restore verifies the snapshots in the cluster."}
 	case asked.Remote != "" && !s.Remotes.Has(asked.Remote):
 		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no remote %q", asked.Remote), Hint: "The remotes are: " + strings.Join(remotes, ", ") + "."}
@@ -204,7 +204,7 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 		out.Exempt = strings.Join(plan.ExemptTables(*record), ", ")
 	})
 	if refusal != nil {
-		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "A new table is counted by the next drill."}
+		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "The next restore drill counts the rows of a new table."}
 	}
 	return out, err
 }
@@ -225,7 +225,7 @@ func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
 	if err != nil {
 		d.cfg.Log.Warn("recording a drill", "service", req.subject.Service, "err", err)
 		if !errors.As(err, new(*state.ResultError)) {
-			return api.DrillEvent{Error: &api.Error{Code: api.CodeNoQuorum, Message: "the drill has lost its leader", Hint: "The next leader repeats it: see isonomia events."}}
+			return api.DrillEvent{Error: &api.Error{Code: api.CodeNoQuorum, Message: "the restore drill was interrupted because the cluster lost its leader", Hint: "The next leader repeats the drill: see isonomia events."}}
 		}
 		return api.DrillEvent{Error: &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "See isonomia status."}}
 	}

@@ -170,7 +170,7 @@ func (a *attempt) judge(t trial, r Report) plan.DrillOutcome {
 	if t.asStream {
 		t.scope.LeftOut = maps.Clone(t.scope.LeftOut)
 		for _, m := range t.scope.Own() {
-			t.scope.LeftOut[m.Service] = "no node has room"
+			t.scope.LeftOut[m.Service] = "no node has enough free resources"
 		}
 		delete(t.scope.LeftOut, a.subject.Service)
 	}
@@ -194,7 +194,7 @@ func (a *attempt) prevails(next plan.DrillOutcome) bool {
 	case next.LeftOut[was.Culprit] != "":
 		return false
 	default:
-		a.notef("it failed on %s, so a new machine needs more than the backup: %s", a.ranOn, was.Reason)
+		a.notef("the drill failed on %s, so a new machine needs more than the backup: %s", a.ranOn, was.Reason)
 	}
 	return true
 }

@@ -91,7 +91,7 @@ func (a *attempt) lend(ctx context.Context, node string, o Order) (*loan, error)
 		}
 		ids, whole, err := a.cfg.Store.Reach(ctx, root)
 		if err != nil || !whole {
-			return nil, cmp.Or(err, errors.New("a worker gets only packages that the cluster still has"))
+			return nil, cmp.Or(err, errors.New("a worker node can receive only packages that the cluster still has"))
 		}
 		maps.Copy(l.packages, ids)
 	}
@@ -113,7 +113,7 @@ func Follow(messages io.Reader, tell func(Message)) (Report, error) {
 		var m Message
 		switch err := lines.Decode(&m); {
 		case err != nil:
-			return Report{}, fmt.Errorf("the drill broke off: %w", err)
+			return Report{}, fmt.Errorf("the restore drill was interrupted: %w", err)
 		case m.Report == nil:
 			tell(m)
 		case !m.Report.isWellFormed():
@@ -136,7 +136,7 @@ func (r Report) isWellFormed() bool {
 // Obey carries out the order of a leader on this node.
 func (d *Service) Obey(ctx context.Context, leader string, o Order, tell func(Message)) Report {
 	if len(o.Members) == 0 || slices.ContainsFunc(o.Members, func(m Member) bool { return len(m.Places) == 0 }) {
-		return Report{Verdict: state.DrillUntried, Reason: "the order is malformed"}
+		return Report{Verdict: state.DrillUntried, Reason: "the request for the restore drill is malformed"}
 	}
 	ctx, stop := d.whileUp(ctx, leader)
 	defer stop()
@@ -155,7 +155,7 @@ func (d *Service) borrowed(leader, order, component string) snapshotstore.Source
 func (d *Service) Lend(ctx context.Context, w io.Writer, node string, req ObjectsRequest) error {
 	l := d.lent.Load()
 	if l == nil || !l.covers(node, req) {
-		return &api.Error{Code: api.CodeDenied, Message: "no drill on that node needs these objects"}
+		return &api.Error{Code: api.CodeDenied, Message: "no restore drill on that node needs these backup objects"}
 	}
 	scope := backup.PackagesScope
 	if req.Component != "" {

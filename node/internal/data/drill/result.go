@@ -91,9 +91,9 @@ func (a *attempt) enter(record *state.Drills, store string, d state.Drill) state
 	switch shrink := plan.Shrink(*record); {
 	case shrink == "":
 	case !isSubject:
-		a.notef("the data of %s have shrunk: %s", store, shrink)
+		a.notef("the data of %s has shrunk: %s", store, shrink)
 	case d.Verdict != state.DrillShrunk:
-		a.notef("the newest data have shrunk: %s", shrink)
+		a.notef("the newest data has shrunk: %s", shrink)
 	}
 	return d
 }

@@ -69,7 +69,7 @@ func (a *attempt) noteMoments(stores []state.InstanceSpec) {
 		snaps[source.Spec.Service] = source.Snapshot
 	}
 	if !areOfOneCut(slices.Collect(maps.Values(snaps))) {
-		a.notef("the snapshots of %s are not all of one moment", strings.Join(state.SortedKeys(snaps), ", "))
+		a.notef("the snapshots of %s were not all taken at the same moment", strings.Join(state.SortedKeys(snaps), ", "))
 	}
 }
 

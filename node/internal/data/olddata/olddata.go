@@ -68,10 +68,10 @@ func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion
 		return d, errors.Join(failure, err)
 	}
 	if d, err = v.Store.DumpRaw(ctx, s, t, func(activate.Instance) (activate.Payload, error) { return files, nil }); err != nil {
-		return d, fmt.Errorf("its files cannot be saved as they are (%v): %w", failure.Error(), err) // not wrapped: the damage is no reason to give the copy up
+		return d, fmt.Errorf("the raw files of the old data cannot be saved (%v): %w", failure.Error(), err) // not wrapped: the damage is no reason to give the copy up
 	}
 	if len(d.Left) > 0 {
-		v.Emit(api.EventLeftOut, t.Spec, "its damaged data on %s are saved without %.500s", v.Node, strings.Join(d.Left, ", "))
+		v.Emit(api.EventLeftOut, t.Spec, "the service's damaged data on %s was saved without %.500s", v.Node, strings.Join(d.Left, ", "))
 	}
 	d.Snapshot.Stray = true
 	d.Damage = fmt.Sprintf(", as it was found (%.200v)", failure)
@@ -96,7 +96,7 @@ func IsDamage(err error) bool {
 		!strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) // a server's disk
 }
 
-var errNoFiles = errors.New("the copy has no files that could be saved in place of its dump")
+var errNoFiles = errors.New("the old data has no files that could be saved instead of a dump")
 
 // rawFiles returns the directory of a copy whose dump has failed.
 func rawFiles(ctx context.Context, t data.Target, failure error, occasion Occasion) (activate.Payload, error) {

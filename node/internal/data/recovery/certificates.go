@@ -16,7 +16,7 @@ func (t *site) certificates(s *state.State) ([]state.Command, error) {
 	}
 	old := t.src.state
 	if own := certificates.Settings(s).Directory; s.Cluster.Issuers.Settings.Revision != 0 && old.Certificates.Len() > 0 {
-		t.warn("this cluster keeps its own DNS hooks and its settings for certificates, with the directory %s", own)
+		t.warn("this cluster keeps its own DNS hooks and certificate settings, with the ACME directory %s", own)
 	}
 	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, t.keyring(), systems)
 }

@@ -110,10 +110,10 @@ func (q *search) refusal(trouble string) error {
 	if q.req.At.After(time.Now()) {
 		what = "is in the future, and so not in"
 	} else if trouble != "" {
-		code, what = api.CodeFailed, "cannot be had from"
+		code, what = api.CodeFailed, "cannot be restored from"
 	}
 	return &api.Error{Code: code, Hint: fmt.Sprintf("Nothing was changed. See isonomia snapshots %s --system %s.", service, system),
-		Message: fmt.Sprintf("%s %s the archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(plan.DescribeCoverage(q.seen), "no time"), trouble)}
+		Message: fmt.Sprintf("%s %s the WAL archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(plan.DescribeCoverage(q.seen), "no time"), trouble)}
 }
 
 // holding returns the component whose snapshots have the newest data of from, for the service of an instance: from itself,

@@ -67,7 +67,7 @@ func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (
 	if e := new(api.Error); errors.As(err, &e) && e.Code == api.CodeNotFound {
 		e.Where = to.Service
 		if existed {
-			e.Where, e.Hint = "", "Choose a source that has them, or restore the other services by name."
+			e.Where, e.Hint = "", "Choose a source that contains the data of all services, or restore the other services by name."
 			e.Message += fmt.Sprintf(", although the data of %s existed there", to.Service)
 		}
 	}

@@ -93,7 +93,7 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.Ins
 	defer src.close()
 	if len(src.warnings) > 0 { // nobody sees a preview here
 		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
-			Hint: fmt.Sprintf("The next one that can be read is of %s: --from-backup %s", stamp(src.backup.Time), src.backup.ID)}
+			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", stamp(src.backup.Time), src.backup.ID)}
 	}
 	if snap, err = (offer{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).choose(s, to, req); err != nil {
 		return snap, err
@@ -135,7 +135,7 @@ func remoteNamed(s *state.State, name string) (state.RemoteConfig, error) {
 		names = append(names, have)
 	}
 	if len(names) == 0 {
-		return state.RemoteConfig{}, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no remote", Hint: "See isonomia backup remote add --help."}
+		return state.RemoteConfig{}, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no backup remote", Hint: "See isonomia backup remote add --help."}
 	}
 	return state.RemoteConfig{}, usage(fmt.Errorf("--remote must be one of %s", strings.Join(names, ", ")))
 }

@@ -69,7 +69,7 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 		return describe(snap), err
 	}
 	return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s has %s", where, strings.Join(components, " and ")),
-		Hint: "Say which, with --system or as SERVICE/TYPE."}
+		Hint: "Specify which service you mean, with --system or as SERVICE/TYPE."}
 }
 
 // dataSetCalled also takes a service without data of its own for the only volume that it writes: it may have got replicas since.

@@ -18,7 +18,7 @@ func (t *site) receivers(s *state.State) (cmds []state.Command, _ error) {
 		case api.CodeOf(err) == api.CodeNoQuorum: // it can be sealed in a moment
 			return nil, err
 		case err != nil:
-			t.warn("receiver %s of alerts is left out: %v", name, err)
+			t.warn("alert receiver %s is not recovered: %v", name, err)
 		default:
 			cmds, t.out.Receivers = append(cmds, state.ConfigureAlerts{SetReceiver: &r}), append(t.out.Receivers, name)
 		}

@@ -125,7 +125,7 @@ func (t *site) keyring() keyring.Keyring { return keyring.New(t.cfg.Replica.Stat
 
 func (t *site) canSeal(s *state.State) error {
 	if s.Version < state.RecoverVersion {
-		return &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot recover from a backup", Hint: "Upgrade every node first."}
+		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot recover from a backup", Hint: "Upgrade every node first."}
 	}
 	if _, err := t.keyring().Ready(); err != nil {
 		return &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Try again on the leader; see isonomia members."}
@@ -151,8 +151,8 @@ func begun(s *state.State) (ids []string) {
 func (t *site) preview(s *state.State) (err error) {
 	old := t.src.state
 	if old.Cluster.ID == s.Cluster.ID {
-		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new one",
-			Hint: "To bring back a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID}
+		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new cluster",
+			Hint: "To restore a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID}
 	}
 	t.out = api.SiteRecovery{Backup: nameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
 		Systems: []api.RecoveredSystem{}, Remotes: []string{}, Receivers: []string{}}
@@ -167,7 +167,7 @@ func (t *site) preview(s *state.State) (err error) {
 			sys.Action, sys.Services = api.RecoveryResume, stillLacking(s, old, name)
 			t.addObstacles(s, &sys)
 		case s.Systems.Has(name):
-			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster has a system of that name, which stays as it is"
+			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster already has a system of that name, which is left unchanged"
 		default:
 			s, _ = state.Apply(s, s.Index+1, t.plan(s, &sys, t.src.backup.Snapshots))
 		}
@@ -209,16 +209,16 @@ func (t *site) setup(s *state.State) ([]state.Command, error) {
 	}
 	old := t.src.state
 	if t.out.AdoptsKey = !needsOwnKey(s); !t.out.AdoptsKey && s.Cluster.Recovery.Recipient != t.src.key.Recipient {
-		t.warn("this cluster is in use, and keeps its own recovery key: keep both")
+		t.warn("this cluster is in use, and keeps its own recovery key: keep both that key and the backup's key")
 	}
 	if t.src.key.Recipient == old.Cluster.Recovery.Replaced.Recipient {
 		t.warn("a removed node may know this recovery key; make a new one afterwards: isonomia recovery-key FILE")
 	}
 	if n := old.People.Len(); n > 0 {
-		t.warn("the logins of people (%d) are left out: invite them again", n)
+		t.warn("the user logins (%d) are not recovered: invite the users again", n)
 	}
 	if n := old.APITokens.Len(); n > 0 {
-		t.warn("the API tokens (%d) are left out: create new ones", n)
+		t.warn("the API tokens (%d) are not recovered: create new ones", n)
 	}
 	remotes, err := t.src.reader.Recovered(old, t.keyring(), time.Now().UTC())
 	if err != nil {
@@ -237,7 +237,7 @@ func (t *site) setup(s *state.State) ([]state.Command, error) {
 		if have, ok := s.Remotes.Get(cfg.Name); !ok {
 			cmds, t.out.Remotes = append(cmds, state.SetRemote{Config: cfg}), append(t.out.Remotes, cfg.Name)
 		} else if have.URL != cfg.URL {
-			t.warn("remote %s is left out: this cluster has another of that name", cfg.Name)
+			t.warn("remote %s is not recovered: this cluster has another remote of that name", cfg.Name)
 		}
 	}
 	return cmds, nil

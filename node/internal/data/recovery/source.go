@@ -41,7 +41,7 @@ func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*sourc
 	}
 	var login remote.Login
 	if len(from.Login) > 0 && json.Unmarshal(from.Login, &login) != nil {
-		return nil, usage(errors.New("the login cannot be read"))
+		return nil, usage(errors.New("the credentials for the backup remote cannot be read"))
 	}
 	key, err := trust.ParseRecoveryKey(from.RecoveryKey)
 	if err != nil {
@@ -69,9 +69,9 @@ func explainUnlock(url remote.URL, asOf time.Time, err error) error {
 	case errors.Is(err, repository.ErrUnsigned):
 		e.Hint = "If the key is from an earlier release and was never confirmed, and nobody else can write to the remote, add --allow-unsigned."
 	case errors.Is(err, repository.ErrEmpty) && !asOf.IsZero():
-		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all that is newer than "+stamp(asOf)+". A copy of a remote has the times of the copying."
+		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all files that are newer than "+stamp(asOf)+". If the remote was copied, its files have the time at which they were copied."
 	case errors.Is(err, repository.ErrEmpty), errors.Is(err, remote.ErrMissing):
-		e.Code, e.Hint = api.CodeNotFound, "Give the URL that isonomia backup remote add was given, with its whole path."
+		e.Code, e.Hint = api.CodeNotFound, "Give the same URL as in isonomia backup remote add, including the whole path."
 	}
 	return e
 }
@@ -127,9 +127,9 @@ func selectBackups(all []repository.BackupRef, selector string) ([]repository.Ba
 	switch {
 	case len(found) == 0:
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no backup matches %.80q", selector),
-			Hint: fmt.Sprintf("Give an id or a time. The oldest backup is of %s; the newest is %s, of %s.", stamp(all[len(all)-1].Time), all[0].ID, stamp(all[0].Time))}
+			Hint: fmt.Sprintf("Give an id or a time. The oldest backup is from %s; the newest is %s, from %s.", stamp(all[len(all)-1].Time), all[0].ID, stamp(all[0].Time))}
 	case len(found) > 1 && !isTime:
-		return nil, usage(fmt.Errorf("the ids of %d backups begin with %s: give more of it", len(found), selector))
+		return nil, usage(fmt.Errorf("the ids of %d backups begin with %s: give more characters of the id", len(found), selector))
 	}
 	return found, nil
 }
@@ -162,7 +162,7 @@ func pick(snaps []state.Snapshot, component string, generation uint64, where str
 	if len(have) == 0 {
 		return state.Snapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no snapshot of a %s called %s in system %s", where, typ, service, system)}
 	}
-	return state.Snapshot{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has only %s", where, strings.Join(have, ", ")), Hint: "Name one with its number."}
+	return state.Snapshot{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has only %s", where, strings.Join(have, ", ")), Hint: "Specify a snapshot by its number."}
 }
 
 func describe(x state.Snapshot) api.BackedUpSnapshot {

@@ -23,7 +23,7 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
 		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
 	if diags.HasErrors() {
-		sys.Action, sys.Reason = api.RecoveryRefuse, "its model does not work on these nodes, which may need the old names or attributes: "+diags.Error()
+		sys.Action, sys.Reason = api.RecoveryRefuse, "the system's model cannot be deployed on these nodes, which may need the old nodes' names or attributes: "+diags.Error()
 		return nil
 	}
 	values, warnings := t.secrets(s, sys.Name)
@@ -34,12 +34,12 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 	}
 	for _, name := range state.SortedKeys(p.Draft.Packages) {
 		if !slices.Contains(t.src.backup.Packages, p.Draft.Packages[name]) {
-			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the backup lacks the package of %s: deploy it again", name))
+			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the backup does not contain the package of %s: deploy it again", name))
 		}
 	}
 	project, err := t.cfg.Vault.AdoptProject(sys.Name, p.Draft.Source.Project, t.src.reader.ManagersKeys)
 	if err != nil {
-		sys.Warnings = append(sys.Warnings, "its Compose files cannot be kept in this cluster: "+err.Error())
+		sys.Warnings = append(sys.Warnings, "the system's Compose files cannot be kept in this cluster: "+err.Error())
 	}
 	p.Draft.Source.Project = project
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
@@ -80,7 +80,7 @@ func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
 		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
-			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data are not in this backup; an older one may have them", name))
+			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data is not in this backup; an older backup may have it", name))
 		}
 	}
 	return warnings
@@ -114,7 +114,7 @@ func drillNotes(d state.Drills) (notes []string) {
 		}
 		notes = append(notes, fmt.Sprintf("the drill of snapshot %d from %s did not pass: %s", last.Generation, remote, last.Reason))
 		if passed.Backup != "" {
-			notes = append(notes, fmt.Sprintf("backup %s on %s passed, with data of %s", passed.Backup, remote, stamp(passed.Taken)))
+			notes = append(notes, fmt.Sprintf("backup %s on %s passed a restore drill, with data from %s", passed.Backup, remote, stamp(passed.Taken)))
 		}
 	}
 	return notes
@@ -175,7 +175,7 @@ func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
 		if !carried && len(plan.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
 			_, service, _ := state.SplitCustodyKey(component)
 			sys.Action = api.RecoveryRefuse
-			sys.Reason = fmt.Sprintf("the data of %s are damaged in this backup: choose another with --backup, or do without them with --allow-empty", service)
+			sys.Reason = fmt.Sprintf("the data of %s is damaged in this backup: choose another backup with --backup, or start without the data with --allow-empty", service)
 			return nil
 		}
 		snaps = append(snaps, got...)
@@ -201,7 +201,7 @@ func (t *site) setSecrets(ctx context.Context, system string) (*state.State, err
 		case err != nil:
 			return nil, err
 		case s.Systems.Has(system):
-			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s was created meanwhile", system)}
+			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s was created while the recovery was running", system)}
 		case len(values) == 0:
 			return s, nil
 		}

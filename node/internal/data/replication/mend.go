@@ -21,13 +21,13 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 		r.trouble.progress.Since = time.Now()
 	}
 	if err != nil {
-		return transient{fmt.Errorf("%s does not let it stream: %w", s.NodeName(r.task.primary), err)}
+		return transient{fmt.Errorf("%s does not allow the replica to stream WAL: %w", s.NodeName(r.task.primary), err)}
 	}
 	if err := standby.Accept(offer); err != nil {
 		return err
 	}
 	if seen.Role != engine.Replica && standby.Runs() && time.Since(r.trouble.since) < reconcile.FormerPrimaryGrace {
-		return transient{errors.New("the former primary still runs")}
+		return transient{errors.New("the former primary is still running")}
 	}
 	d := standby.Diagnose(ctx, offer, seen, &r.trouble.progress)
 	if r.trouble.misreads++; d.Unreadable == nil {
@@ -35,13 +35,13 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 	}
 	switch {
 	case d.Remedy == engine.Follow && r.trouble.misreads >= maxFailures: // it may run on what it has in memory; its next start decides
-		return cmp.Or(r.stop(ctx), fmt.Errorf("its data cannot be read: %w", d.Unreadable))
+		return cmp.Or(r.stop(ctx), fmt.Errorf("the replica's data cannot be read: %w", d.Unreadable))
 	case d.Remedy == engine.Follow && seen.Replay.Streaming:
 		r.problem = ""
 		return nil
 	case d.Remedy == engine.Follow && seen.Replay.Starved:
 		up := r.upstream(s)
-		return transient{fmt.Errorf("its standby gets no stream from %s, at %s port %d: check the firewalls, and its log", s.NodeName(r.task.primary), up.Host, up.Port)}
+		return transient{fmt.Errorf("the replica receives no WAL stream from %s, at %s port %d: check the firewalls, and the replica's log", s.NodeName(r.task.primary), up.Host, up.Port)}
 	case d.Remedy == engine.Follow: // it replays what it has
 		r.trouble.holdup = holdup{}
 		return nil
@@ -50,7 +50,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 	case d.Remedy == engine.Rewind && !r.trouble.checkpointed:
 		// A rewind reads the primary's timeline from its last checkpoint. That may drop WAL, so the next offer decides.
 		if _, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askCheckpoint, Component: r.component}); err != nil {
-			return transient{fmt.Errorf("the primary writes no checkpoint for a rewind: %w", err)}
+			return transient{fmt.Errorf("the primary did not write the checkpoint that pg_rewind needs: %w", err)}
 		}
 		r.trouble.checkpointed = true
 		return nil
@@ -59,7 +59,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 			return nil // its last words say more
 		}
 		_, service, _ := state.SplitCustodyKey(r.component)
-		return fmt.Errorf("a new clone does not stream from %s: see isonomia logs %s", s.NodeName(r.task.primary), service)
+		return fmt.Errorf("the newly cloned replica does not stream from %s: see isonomia logs %s", s.NodeName(r.task.primary), service)
 	case time.Now().Before(r.trouble.copyAfter):
 		return nil
 	default:
@@ -69,7 +69,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 
 func (r *replica) askOffer(ctx context.Context, s *state.State, seen engine.Symptoms) (engine.Offer, error) {
 	var a Answer
-	err := errors.New("the primary does not run")
+	err := errors.New("the primary is not running")
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary && server.Phase == state.Active {
 		idle := seen.Replay.Position != 0 && !seen.Replay.Streaming
 		detached := seen.Role != engine.Replica || idle
@@ -104,7 +104,7 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby engine.Se
 			return err
 		}
 		if err := r.cfg.Entrust(ctx, r.component); err != nil {
-			return transient{fmt.Errorf("its node does not get the key of the snapshots: %w", err)}
+			return transient{fmt.Errorf("the replica's node cannot get the encryption key for the snapshots: %w", err)}
 		}
 	}
 	if err := r.withdraw(ctx, s); err != nil {
@@ -142,17 +142,17 @@ func worthOf(d engine.Diagnosis) Worth {
 func (r *replica) checkRoom(ctx context.Context, standby engine.Server) error {
 	a, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askSize, Component: r.component})
 	if err != nil {
-		return transient{fmt.Errorf("the primary does not tell its size: %w", err)}
+		return transient{fmt.Errorf("the primary did not report the size of its data: %w", err)}
 	}
 	if err := r.stop(ctx); err != nil { // an earlier agent's copy may still be written
 		return err
 	}
 	if err := standby.DropCopy(); err != nil {
-		return fmt.Errorf("an interrupted copy cannot be removed: %w", err)
+		return fmt.Errorf("the files of an interrupted clone cannot be removed: %w", err)
 	}
 	dir := r.cfg.StateDir(r.component)
 	if err := disk.RoomFor(dir, a.Size); err != nil {
-		return fmt.Errorf("there is no room for a replica in %s: %w", dir, err)
+		return fmt.Errorf("there is not enough disk space for a replica in %s: %w", dir, err)
 	}
 	return nil
 }

@@ -208,7 +208,7 @@ func (x *mirror) readNotes() (notes, error) {
 		return n, fmt.Errorf("read %s: %w", path, err)
 	}
 	if n.Version > notesVersion {
-		return n, fmt.Errorf("%s is of a later release: upgrade this node", path)
+		return n, fmt.Errorf("%s was written by a later release: upgrade this node", path)
 	}
 	x.notes.CompareAndSwap(nil, &n)
 	return *x.notes.Load(), nil

@@ -26,7 +26,7 @@ const (
 	comparePatience = 5 * time.Minute
 )
 
-var errApart = errors.New("the copies are not in sync")
+var errApart = errors.New("the two copies of the mirrored disk are not in sync")
 
 // comparer remembers where a comparison goes on after an interruption.
 type comparer struct {
@@ -119,10 +119,10 @@ func (c *comparer) report(ctx context.Context, replica state.Replica, differing 
 	}
 	s := c.cfg.Cluster.State()
 	if result.Differs {
-		c.emit(api.EventReplica, c.component, "the copies on %s and %s differ, first in %d KiB after byte %d: the data on %[2]s are saved as old copies, and then overwritten",
+		c.emit(api.EventReplica, c.component, "the mirror's copies on %s and %s differ, first in the %d KiB after byte %d: the data on %[2]s is saved as stray snapshots, and then overwritten",
 			s.NodeName(c.cfg.Node), s.NodeName(replica.Node), differing*blocksum.BlockSize>>10, part.Offset)
 	} else {
-		c.emit(api.EventReplica, c.component, "the copies on %s and %s were compared, and are equal", s.NodeName(c.cfg.Node), s.NodeName(replica.Node))
+		c.emit(api.EventReplica, c.component, "the mirror's copies on %s and %s were compared, and are equal", s.NodeName(c.cfg.Node), s.NodeName(replica.Node))
 	}
 	return nil
 }

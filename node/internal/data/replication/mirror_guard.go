@@ -73,7 +73,7 @@ func (x *mirror) round(ctx context.Context) error {
 	x.calm = nil
 	switch reconcile.NextForMirror(s, x.component, x.cfg.Node, own) {
 	case reconcile.MirrorAbandon:
-		return x.abandonLocked(ctx, "this node does not have the primary any more")
+		return x.abandonLocked(ctx, "this node is no longer the mirror's primary")
 	case reconcile.MirrorLead, reconcile.MirrorUnlink:
 		return x.lead(ctx, s, own)
 	default:
@@ -104,7 +104,7 @@ func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorC
 		if err := x.unlink(ctx); err != nil {
 			return err
 		}
-		x.emit(api.EventReplica, x.component, "it goes on without %s, whose disk does not answer", s.NodeName(own.Partner))
+		x.emit(api.EventReplica, x.component, "the mirror continues without %s, whose disk does not answer", s.NodeName(own.Partner))
 	}
 	unstored := x.storeRule(s)
 	own, err := x.look()
@@ -219,7 +219,7 @@ func (x *mirror) abandonLocked(ctx context.Context, why string) error {
 	if err := errors.Join(x.disk.Abandon(ctx), x.stopRelay()); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "its programs here were killed, and its disk closed: %s", why)
+	x.emit(api.EventReplica, x.component, "the services that use the mirror on this node were killed, and the mirrored disk was closed: %s", why)
 	return nil
 }
 
@@ -232,7 +232,7 @@ func (m *Manager) GuardShutdown(ctx context.Context) {
 				if !m.Held(x.system) {
 					flowed = time.Now()
 				} else if time.Since(flowed) > shutdownHold {
-					_ = m.Abandon(ctx, x.system, "the machine shuts down while its writes are held") // each look tries
+					_ = m.Abandon(ctx, x.system, "the machine is shutting down while writes to the mirror are blocked") // each look tries
 				}
 			}
 		}()
@@ -252,7 +252,7 @@ func (x *mirror) shutDown(ctx context.Context) error {
 	}
 	if own.Primary {
 		if err := x.demote(ctx); err != nil {
-			return x.Abandon(ctx, x.system, "the machine shuts down: "+err.Error())
+			return x.Abandon(ctx, x.system, "the machine is shutting down: "+err.Error())
 		}
 	}
 	if err := x.down(ctx); err != nil {

@@ -21,7 +21,7 @@ import (
 // mountPatience is how long a start waits for the mirror before it counts as failed.
 const mountPatience = time.Minute
 
-var errDiskGone = errors.New("its disk is gone")
+var errDiskGone = errors.New("the mirror's disk is missing")
 
 // PrepareMirror returns when this node could have the primary of a system's mirror. A new disk is made and mounted, with room for
 // so many bytes, so that data can be copied to it while their programs run.
@@ -42,7 +42,7 @@ func (m *Manager) PrepareMirror(ctx context.Context, system string, bytes int64)
 func (m *Manager) AwaitMirror(ctx context.Context, system string) error {
 	x := m.mirror(state.MirrorKey(system))
 	if !wait.Retry(ctx, mountPatience, busyPoll/2, func() bool { return x.serves.Load() && m.statusOf(system).Mounted }) {
-		return fmt.Errorf("%s, which has its data, is not mounted here", state.MirrorService)
+		return fmt.Errorf("%s, which stores the service's data, is not mounted on this node", state.MirrorService)
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (x *mirror) tryOpen(ctx context.Context, bytes int64) error {
 	case err != nil:
 		return err
 	case exists && all.Primary != x.cfg.Node, state.CommitRuleOf(s, x.component, x.cfg.Node).OlderThan(own.Rule):
-		return errors.New("this node is not known to have the primary")
+		return errors.New("this node is not known to be the mirror's primary")
 	case all.Behind:
 		return errors.New(all.Failure)
 	case own.Disk == reconcile.NoDisk && len(s.Carried(x.component)) > 0:
@@ -113,7 +113,7 @@ func (x *mirror) checkReplica(ctx context.Context, own reconcile.MirrorCopy, isP
 
 func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.MirrorCopy, size int64) error {
 	if former.Disk != reconcile.NoDisk {
-		if err := x.Abandon(ctx, x.system, "its states have gone on without it"); err != nil {
+		if err := x.Abandon(ctx, x.system, "the services' data has been restored without this mirror"); err != nil {
 			return err
 		}
 		if err := x.salvage(ctx, former); err != nil {
@@ -248,7 +248,7 @@ func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to stri
 			linked = time.Now()
 		}
 	}
-	return "", errors.New("the mirror on its next node is not in sync")
+	return "", errors.New("the mirror's replica on the destination node is not in sync")
 }
 
 // tryHandOver keeps the primary for as long as the replica has to catch up.
@@ -266,7 +266,7 @@ func (x *mirror) watchPrimary(ctx context.Context) {
 	for ctx.Err() == nil {
 		x.watch(ctx, x.vitals, new(atomic.Bool))
 		if ctx.Err() == nil {
-			_ = x.Abandon(ctx, x.system, "a replica has taken its place") // so does the end of its lease
+			_ = x.Abandon(ctx, x.system, "a replica has been promoted in place of this primary") // so does the end of its lease
 		}
 	}
 }
@@ -276,7 +276,7 @@ func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
 	case why != nil && !status.Mounted:
 		return state.Vitals{Fault: *why, Cause: state.MirrorDoesNotMount}
 	case r.Phase == state.Failed:
-		return state.Vitals{Fault: "its disk does not open: " + r.Reason}
+		return state.Vitals{Fault: "the mirrored disk cannot be opened: " + r.Reason}
 	case status.Up && status.Disk == drbd.Diskless:
 		return state.Vitals{Fault: faultOfDisk, Cause: reconcile.MirrorDiskFails}
 	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // otherwise the requests may be waiting for the replica
@@ -284,7 +284,7 @@ func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
 	case x.diskFails():
 		return state.Vitals{Fault: faultOfDisk, Cause: reconcile.MirrorDiskFails}
 	case !status.Mounted:
-		return state.Vitals{Fault: "its disk is not mounted"}
+		return state.Vitals{Fault: "the mirrored disk is not mounted"}
 	}
 	return state.Vitals{}
 }
@@ -292,7 +292,7 @@ func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
 // admit returns an error that is disk.IsFull unless the copy may grow to a size.
 func (x *mirror) admit(size int64) error {
 	if err := disk.WithinBudget(x.cfg.Mirror.DataDir, size-x.statusOf(x.system).Reserved); err != nil {
-		return fmt.Errorf("%s has no room for a mirror of %s: %w", x.cfg.Cluster.State().NodeName(x.cfg.Node), units.Bytes(size), err)
+		return fmt.Errorf("%s does not have enough disk space for a mirror of %s: %w", x.cfg.Cluster.State().NodeName(x.cfg.Node), units.Bytes(size), err)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ const offerTimeout = 4 * requestTimeout
 
 var (
 	errUnconfirmed = errors.New(reconcile.Unconfirmed)
-	errNoSource    = errors.New("the primary does not serve")
+	errNoSource    = errors.New("the mirror's primary is not available")
 )
 
 // follower is what the passes of a mirror remember.
@@ -82,7 +82,7 @@ func (x *mirror) follow(ctx context.Context, s *state.State, own reconcile.Mirro
 	}
 	isKnown := own.Disk != reconcile.NoDisk && offer.Secret == x.notes.Load().Secret
 	if isReady := isKnown && !own.MustBeSaved() && offer.Size <= x.statusOf(x.system).Reserved; isReady && own.Link != reconcile.Unlinked {
-		return transient{fmt.Errorf("it does not reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.pairName()), "DRBD does not connect"))}
+		return transient{fmt.Errorf("the replica cannot reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.pairName()), "DRBD does not connect"))}
 	}
 
 	s = x.cfg.Cluster.State() // the offer may have changed the record
@@ -114,7 +114,7 @@ func (x *mirror) follow(ctx context.Context, s *state.State, own reconcile.Mirro
 	if err := x.link(ctx, offer.Secret, true); err != nil {
 		return err
 	}
-	return transient{errors.New("it does not reach the primary: DRBD has ended the connection")} // if that lasts
+	return transient{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // if that lasts
 }
 
 // askForOffer gives up as soon as the copy has something else to do: a dead primary must not delay its own replacement.
@@ -169,9 +169,9 @@ func (x *mirror) inspect(ctx context.Context) (state.ServerCopy, error) {
 	case err != nil:
 		return state.ServerCopy{}, err
 	case own.Disk == reconcile.NoDisk || own.Lineage != x.cfg.Cluster.State().Replication.At(x.component).Lineage():
-		return state.ServerCopy{}, errors.New("it has no copy of this mirror")
+		return state.ServerCopy{}, errors.New("the node has no copy of this mirror")
 	case own.Disk < reconcile.DiskWhole:
-		return state.ServerCopy{}, errors.New("its copy was being filled, or its disk has failed")
+		return state.ServerCopy{}, errors.New("the node's copy was still being synchronised, or its disk has failed")
 	case own.Ahead:
 		return state.ServerCopy{Standby: true, End: 1}, nil
 	}

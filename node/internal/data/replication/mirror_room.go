@@ -44,7 +44,7 @@ func (x *mirror) keepRoom(ctx context.Context) {
 		}
 		used, free, err := x.disk.Usage()
 		if errors.Is(err, syscall.EIO) && x.serves.Load() {
-			_ = x.Abandon(ctx, x.system, "its file system has failed") // each look tries
+			_ = x.Abandon(ctx, x.system, "the mirror's file system has failed") // each look tries
 		}
 		if err != nil {
 			continue
@@ -84,7 +84,7 @@ func (a *growthAttempts) try(ctx context.Context, x *mirror, growth budget.Growt
 	case budget.ForData:
 		a.complaint = err.Error()
 	case budget.ForSetting:
-		a.complaint = "mirror_free asks for more, but " + err.Error()
+		a.complaint = "mirror_free requires more free space, but " + err.Error()
 	case budget.NoGrowth, budget.ForSpare:
 	}
 	return a.complaint
@@ -130,7 +130,7 @@ func (x *mirror) grow(ctx context.Context, least, wanted int64) (err error) {
 	if err := x.disk.Grow(ctx); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "it has grown from %s to %s", units.Bytes(was), units.Bytes(x.statusOf(x.system).Size))
+	x.emit(api.EventReplica, x.component, "the mirrored disk has grown from %s to %s", units.Bytes(was), units.Bytes(x.statusOf(x.system).Size))
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (x *mirror) reserveOnBoth(ctx context.Context, size int64) error {
 	case reconcile.WritesAlone(x.cfg.Cluster.State(), x.component, x.cfg.Node):
 		err = x.disk.Disconnect(ctx) // DRBD does not grow during a resynchronisation; the next offer has the new size
 	default:
-		err = errors.New("its replica is not in sync")
+		err = errors.New("the mirror's replica is not in sync")
 	}
 	if err != nil {
 		return err

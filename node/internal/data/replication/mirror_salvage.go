@@ -53,11 +53,11 @@ func (x *mirror) saveDiffering(ctx context.Context, me state.Replica) error {
 // save is saveStates with a pause after each failure.
 func (x *mirror) save(ctx context.Context, own reconcile.MirrorCopy) error {
 	if time.Now().Before(x.retryAfter) {
-		return errors.New(cmp.Or(x.problem, "its former copy is not saved yet"))
+		return errors.New(cmp.Or(x.problem, "the node's old copy of the mirror has not been saved yet"))
 	}
 	if err := x.saveStates(ctx, own); err != nil {
 		x.retryAfter = time.Now().Add(copyPause)
-		return fmt.Errorf("its former copy is not saved yet: %w", err)
+		return fmt.Errorf("the node's old copy of the mirror has not been saved yet: %w", err)
 	}
 	return nil
 }
@@ -87,6 +87,6 @@ func (x *mirror) setAside(ctx context.Context) error {
 	if err := x.disk.SetAside(ctx, path); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "the former copy on %s does not mount, and is kept there as %s until isonomia gc", x.cfg.Cluster.State().NodeName(x.cfg.Node), path)
+	x.emit(api.EventReplica, x.component, "the old copy of the mirror on %s cannot be mounted, and is kept there as %s until you run isonomia gc", x.cfg.Cluster.State().NodeName(x.cfg.Node), path)
 	return nil
 }

@@ -35,7 +35,7 @@ func (x *mirror) settleTrust(ctx context.Context) error {
 	}
 	isTrusted, err := x.withdraw(ctx, before.Token)
 	if err != nil {
-		return transient{fmt.Errorf("ask whether its copy was stopped cleanly: %w", err)}
+		return transient{fmt.Errorf("check whether the mirror's copy was stopped cleanly: %w", err)}
 	}
 	err = x.note(func(n *notes) {
 		n.Token = ""
@@ -47,7 +47,7 @@ func (x *mirror) settleTrust(ctx context.Context) error {
 		return err
 	}
 	if !isTrusted && before.Partner != "" {
-		x.emit(api.EventReplica, x.component, "the copy on %s is not known to have been stopped cleanly, so both disks are read in full before the mirror can fail over again",
+		x.emit(api.EventReplica, x.component, "the mirror's copy on %s is not known to have been stopped cleanly, so both disks are read in full before the mirror can fail over again",
 			x.cfg.Cluster.State().NodeName(x.cfg.Node))
 	}
 	return x.disk.Claim()

@@ -60,26 +60,26 @@ func (m *Manager) compare(ctx context.Context, component string, inspect func(co
 		s := m.cfg.Cluster.State()
 		all := s.Replication.At(component)
 		if all.Primary != m.cfg.Node {
-			return 0, errors.New("a replica has taken its place")
+			return 0, errors.New("a replica has been promoted in place of this primary")
 		}
 		copies := m.Survey(ctx, component, toCompare(s, all, own), requestTimeout)
 		switch opening, ahead := reconcile.DecideOpening(s, component, own, copies, time.Since(began)); {
 		case yields(s, copies):
 			if all.Cause != reconcile.MirrorYields {
-				report := state.ReportPrimary{Component: component, Cause: reconcile.MirrorYields, Failure: "its copy has crashed or failed, whereas the replica has stayed up"}
+				report := state.ReportPrimary{Component: component, Cause: reconcile.MirrorYields, Failure: "the primary's copy has crashed or failed, whereas the replica has stayed up"}
 				_ = m.reportPrimary(ctx, s, report) // each round tries
 			}
 		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a replica that has more saves it
 			return 0, nil
 		case opening == reconcile.OpenUnchecked:
-			m.emit(api.EventReplica, component, "after its crash it opens on a new timeline, because no replica in sync answers")
+			m.emit(api.EventReplica, component, "the primary restarts on a new timeline after its crash, because no replica that is in sync responds")
 			return own.Timeline, nil
 		case opening == reconcile.StandBack:
 			lost := "WAL"
 			if state.IsMirror(component) {
 				lost = "writes"
 			}
-			failure := fmt.Sprintf("its disk has lost %s that the replica on %s has", lost, s.NodeName(ahead))
+			failure := fmt.Sprintf("the primary's disk has lost %s that the replica on %s has", lost, s.NodeName(ahead))
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryFaulty, Failure: failure, Ahead: ahead}
 			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, report))
 		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):

@@ -169,7 +169,7 @@ func (p *primary) renewBarrier(ctx context.Context, s *state.State) {
 		defer close(result)
 		position, err := p.member(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
 		if err != nil {
-			p.cfg.Log.Info("the commit rule is not in effect yet", "server", p.component, "err", err)
+			p.cfg.Log.Info("the setting for synchronous replication is not in effect yet", "server", p.component, "err", err)
 			wait.For(ctx, idlePoll)
 			return
 		}
@@ -188,7 +188,7 @@ func (p *primary) repair(ctx context.Context, s *state.State, file string) error
 		err = server.ResetAltered()
 	}
 	if err == nil {
-		p.emit(api.EventReplica, p.component, "%s was emptied: put settings into the model", file)
+		p.emit(api.EventReplica, p.component, "%s was emptied: put PostgreSQL settings into the model instead", file)
 	}
 	return err
 }
@@ -209,7 +209,7 @@ func (m *Manager) Distrust(ctx context.Context, component string) error {
 func (m *Manager) open(ctx context.Context, s *state.State, component string) (engine.Server, error) {
 	server, _ := reconcile.ReplicatedServer(s, component)
 	if server.Key == "" {
-		return nil, errors.New("the server is not deployed")
+		return nil, errors.New("the database server is not deployed")
 	}
 	in, err := m.cfg.Instance(ctx, s, server)
 	if err != nil {

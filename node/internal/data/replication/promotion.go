@@ -36,10 +36,10 @@ func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Se
 		err = standby.CheckPromotion(ctx)
 	}
 	if err != nil { // it stays in the record: the cause may pass, and no other copy may be left
-		return fmt.Errorf("its data cannot be promoted: %w", err)
+		return fmt.Errorf("the replica cannot be promoted: %w", err)
 	}
 	if standby.Runs() && role != engine.Replica {
-		return transient{errors.New("the former primary still runs")}
+		return transient{errors.New("the former primary is still running")}
 	} else if standby.Runs() {
 		r.reserve(ctx, s, r.component)
 		_, err := standby.Follow(ctx, engine.Upstream{Node: r.cfg.Node})
@@ -73,6 +73,6 @@ func (m *Manager) reserve(ctx context.Context, s *state.State, component string)
 	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
 	err := withSenders(ctx, m.member(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
 	if err != nil {
-		m.cfg.Log.Info("keeping WAL for the other replicas", "server", component, "err", err)
+		m.cfg.Log.Info("cannot reserve WAL for the other replicas", "server", component, "err", err)
 	}
 }

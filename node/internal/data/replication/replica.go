@@ -208,7 +208,7 @@ func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Ser
 	if err != nil {
 		r.port = 0
 		r.trouble.deaths++
-		return engine.Replay{}, fmt.Errorf("the standby does not run: %w", err)
+		return engine.Replay{}, fmt.Errorf("the standby is not running: %w", err)
 	}
 	replay, err := standby.Replay(ctx)
 	if r.port = port; err != nil {

@@ -98,10 +98,10 @@ func TestReplicaSaysWhyItDoesNotStream(t *testing.T) {
 		arrange func(*site)
 		want    string
 	}{
-		"no offer":          {cloneFailsAt("ask-offer"), "n1 does not let it stream"},
-		"no size":           {cloneFailsAt("ask-size"), "the primary does not tell its size"},
-		"no key":            {cloneFailsAt("entrust"), "its node does not get the key of the snapshots"},
-		"no connection":     {func(*site) {}, "its standby gets no stream from n1"},
+		"no offer":          {cloneFailsAt("ask-offer"), "n1 does not allow the replica to stream WAL"},
+		"no size":           {cloneFailsAt("ask-size"), "the primary did not report the size of its data"},
+		"no key":            {cloneFailsAt("entrust"), "the replica's node cannot get the encryption key for the snapshots"},
+		"no connection":     {func(*site) {}, "the replica receives no WAL stream from n1"},
 		"the primary fails": {func(s *site) { s.FailPrimary("") }, ""},
 		"a successor":       {func(s *site) { s.Sync("n2") }, ""},
 	} {

@@ -234,7 +234,7 @@ func (m *Manager) StopAll(ctx context.Context) {
 	for _, x := range m.mirrorsOnDisk() {
 		stops.Go(func() {
 			if err := x.shutDown(ctx); err != nil {
-				m.cfg.Log.Warn("taking a mirror down", "system", x.system, "err", err)
+				m.cfg.Log.Warn("cannot shut down a mirrored disk", "system", x.system, "err", err)
 			}
 		})
 	}

@@ -38,7 +38,7 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 			return nil
 		case me.Status == state.Sync:
 			if err := m.checkpointBoth(ctx, all.Primary, component); err != nil {
-				m.cfg.Log.Info("no checkpoint ahead of a switchover", "server", component, "err", err) // that only lengthens the pause
+				m.cfg.Log.Info("cannot write a checkpoint before a switchover", "server", component, "err", err) // that only lengthens the pause
 			}
 			return ctx.Err()
 		case !unanswered.IsZero() && time.Since(unanswered) > primaryPatience:
@@ -70,7 +70,7 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 func (m *Manager) confirm(ctx context.Context, s *state.State, q Question) error {
 	l := m.member(q.Component)
 	if lineage, err := l.Lineage(); err != nil || lineage != q.Lineage {
-		return errors.Join(errors.New("the replica has other data"), err)
+		return errors.Join(errors.New("the replica does not have the same data as the primary"), err)
 	}
 	m.reserve(ctx, s, q.Component)
 	return l.AwaitShutdown(ctx, q.Shutdown)
@@ -96,12 +96,12 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 			return to, false
 		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
 			if all.Failure == "" {
-				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was not shut down cleanly"}) // each round tries
+				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "the primary was not shut down cleanly"}) // each round tries
 			}
 		case !keepsData || !named && !s.Nodes.At(target).Down:
 			return "", false
 		case unclean != nil || time.Since(began) > confirmPatience:
-			m.emit(api.EventReplica, r.CustodyKey(), "it moves to %s by a snapshot: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica there is not in sync")))
+			m.emit(api.EventReplica, r.CustodyKey(), "the database server moves to %s through a snapshot instead of a switchover: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica on that node is not in sync")))
 			return "", false
 		case to != "":
 			if _, err = m.ask(ctx, to, requestTimeout/2, q); err == nil {
@@ -132,7 +132,7 @@ func (m *Manager) HandedOver(ctx context.Context, component string, in activate.
 		return
 	}
 	if err := m.demote(ctx, component, in, to); err != nil { // a replica's pass does it, or gc saves a stray
-		m.cfg.Log.Info("demoting a former primary", "server", component, "err", err)
+		m.cfg.Log.Info("cannot demote a former primary", "server", component, "err", err)
 	}
 }
 

@@ -23,7 +23,7 @@ const (
 	leastRoom = 1 << 20
 
 	faultOfDisk = "its disk fails"
-	stallOfDisk = "its disk does not answer"
+	stallOfDisk = "the primary's disk does not answer"
 )
 
 // watch tells the log when the primary has failed, and when it serves again. It needs no disk for that.
@@ -85,10 +85,10 @@ func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Ins
 
 func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
 	if space, err := disk.SpaceAt(p.cfg.StateDir(p.component)); err == nil && space.Size > 0 && space.Free < leastRoom {
-		return state.Vitals{Fault: "its disk is full"}
+		return state.Vitals{Fault: "the primary's disk is full"}
 	}
 	if r.Phase == state.Failed {
-		return state.Vitals{Fault: "its server does not start: " + r.Reason}
+		return state.Vitals{Fault: "the database server does not start: " + r.Reason}
 	}
 	v := p.member(p.component).Vitals(ctx)
 	// A server may wait for its disk where it reports no wait, or seem to wait for a lock. This sync then hangs too.

@@ -48,7 +48,7 @@ func TestWatchTriesASickDiskItself(t *testing.T) {
 		want  string
 	}{
 		"slow":   {takes: 12 * time.Second},
-		"stalls": {takes: time.Hour, want: "its disk does not answer"},
+		"stalls": {takes: time.Hour, want: "the primary's disk does not answer"},
 		"fails":  {err: syscall.EIO, want: "its disk fails"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -73,7 +73,7 @@ func (w *chainWork) connect(ctx context.Context, r state.Instance) (err error) {
 	}
 	module, archives := w.cfg.Modules[r.Spec.Type]
 	if !archives {
-		return fmt.Errorf("type %q: its services have no WAL", r.Spec.Type)
+		return fmt.Errorf("type %q: services of this type have no WAL", r.Spec.Type)
 	}
 	w.server, err = module.ChainSource(ctx, w.target.Instance)
 	return err
@@ -101,7 +101,7 @@ func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) err
 		return nil
 	}
 	if errors.Is(err, engine.ErrGap) {
-		w.cfg.Emit(api.EventArchiveGap, w.target.Spec, "its archive cannot be continued after %s, so a base backup is taken: %v", w.head.Archive.Until.UTC().Format(time.RFC3339), err)
+		w.cfg.Emit(api.EventArchiveGap, w.target.Spec, "the WAL archive cannot be continued after %s, so a base backup is taken: %v", w.head.Archive.Until.UTC().Format(time.RFC3339), err)
 		if !state.HeldByOther(w.cfg.Cluster.State(), w.head, "") {
 			w.unreached = w.head.Archive
 		}

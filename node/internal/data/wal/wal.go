@@ -138,7 +138,7 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 	s, l, now := m.cfg.Cluster.State(), module.Spool(m.cfg.StateDir(component)), time.Now()
 	spooled, err := l.PruneSpool(func(lineage string) string { return plan.ArchivedWAL(s, component, lineage, m.cfg.Node) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.cfg.Log.Warn("pruning the spool of WAL", "component", component, "err", err)
+		m.cfg.Log.Warn("cannot delete old files from the WAL spool directory", "component", component, "err", err)
 	}
 	r, active := reconcile.ActiveOn(s, m.cfg.Node, system, service, container)
 	if !active || s.Custody.At(component).Node != m.cfg.Node || !l.Runs() {

@@ -70,7 +70,7 @@ func noQuorum(s *state.State, seen health.Observations, cause error) look {
 	problems := slices.DeleteFunc(health.Problems(s, seen), func(p health.Problem) bool { return p.Code != health.NoQuorum })
 	p := &problems[0]
 	if !errors.Is(cause, peer.ErrNoLeader) {
-		p.Message = "the log cannot be written: " + cause.Error()
+		p.Message = "the cluster's Raft log cannot be written: " + cause.Error()
 	}
 	if sick := seen.Nodes[seen.Self].Sick; sick != "" {
 		p.Message += "; " + sick
@@ -127,7 +127,7 @@ func (a *Alerter) loadOutage() {
 	if err == nil && kept.ID != "" {
 		a.outage.Store(&kept)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		a.cfg.Log.Warn("reading what was sent without a quorum; it may be sent again", "file", a.cfg.File, "err", err)
+		a.cfg.Log.Warn("cannot read the record of alerts that were sent without a quorum; they may be sent again", "file", a.cfg.File, "err", err)
 	}
 }
 
@@ -143,6 +143,6 @@ func (a *Alerter) keepOutage(kept *state.Alert) {
 		err = durable.WriteFile(a.cfg.File, text, 0o600)
 	}
 	if err != nil {
-		a.cfg.Log.Warn("keeping what was sent without a quorum", "err", err)
+		a.cfg.Log.Warn("cannot save the record of alerts that were sent without a quorum", "err", err)
 	}
 }

@@ -35,7 +35,7 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 	}
 	err := a.configure(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
 		if old, exists := s.Receivers.Get(r.Name); exists && (!req.Replace || old.Kind != r.Kind) {
-			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is a receiver %s of the kind %s already", r.Name, old.Kind),
+			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("an alert receiver %s of the kind %s already exists", r.Name, old.Kind),
 				Hint: "Remove it first, or give --replace and the same kind."}
 		}
 		r.Box, err = a.encrypt(r.Name, req.Endpoint)
@@ -47,11 +47,11 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 
 func checkReceiver(r state.Receiver) error {
 	if i := slices.IndexFunc(r.Systems, func(name string) bool { return !state.ValidSystem(name) }); i >= 0 {
-		return fmt.Errorf("%.70q cannot be the name of a system", r.Systems[i])
+		return fmt.Errorf("%.70q is not a valid system name", r.Systems[i])
 	}
 	switch {
 	case !state.ValidName(r.Name):
-		return fmt.Errorf("the name of a receiver has at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)
+		return fmt.Errorf("the name of an alert receiver must consist of at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)
 	case !health.Severity(r.Severity).Valid():
 		return fmt.Errorf("there is no severity %.40q: choose critical, warning or info", r.Severity)
 	}
@@ -108,7 +108,7 @@ func hasReceiver(s *state.State, name string) error {
 	if s.Receivers.Has(name) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no receiver %.70q", name), Hint: "See isonomia alerts receiver list."}
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no alert receiver %.70q", name), Hint: "See isonomia alerts receiver list."}
 }
 
 // Test sends a test message from this node to one receiver, or with "" to all. It needs the managers' keys, and no leader.
@@ -118,7 +118,7 @@ func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error
 		return nil, err
 	}
 	if s.Receivers.Len() == 0 {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "there are no receivers", Hint: "See isonomia alerts receiver add --help."}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there are no alert receivers", Hint: "See isonomia alerts receiver add --help."}
 	}
 	var results []api.AlertTest
 	for name := range s.Receivers.All() {
@@ -133,7 +133,7 @@ func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error
 		case only == "" && r.Muted:
 			result.Skipped = "it is muted"
 		case only == "" && r.Kind == state.ReceiverHeartbeat:
-			result.Skipped = "a call would say that all is well"
+			result.Skipped = "a test call to a heartbeat receiver would signal that the cluster is healthy"
 		default:
 			all.Go(func() { result.Error = a.test(ctx, s, r) })
 		}

@@ -27,7 +27,7 @@ func (a *Alerter) configure(ctx context.Context, decide func(*state.State) (stat
 		return err
 	}
 	if s.Version < state.AlertsVersion {
-		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know alerts",
+		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support alerts",
 			Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	c, err := decide(s)
@@ -70,11 +70,11 @@ func checkSilence(s *state.State, req api.SilenceRequest) error {
 	_, member := s.NodeByName(req.Node)
 	switch {
 	case req.For <= 0 || req.For > longestSpan:
-		return usage("For example: --for 2h", "a silence must last for some time, and for a year at most")
+		return usage("For example: --for 2h", "the duration of a silence must be greater than zero, and at most one year")
 	case len(req.Alert) > state.MaxNameLength:
 		return usage("See isonomia alerts.", "%.70q is not the id of an alert", req.Alert)
 	case req.Code != "" && !health.Code(req.Code).Valid():
-		return usage("isonomia alerts shows the codes of the present problems, and docs/guides/RUNBOOK.md all.", "no problem has the code %.70q", req.Code)
+		return usage("isonomia alerts shows the codes of the current problems, and docs/guides/RUNBOOK.md lists all codes.", "no problem has the code %.70q", req.Code)
 	case req.System != "" && !s.Systems.Has(req.System):
 		return usage("See isonomia status --all.", "there is no system %.70q", req.System)
 	case req.Service != "" && !hasService(s, req.System, req.Service):

@@ -31,7 +31,7 @@ func Reporter(s *state.State, leader string, alive func(node string) bool) strin
 
 func (k *Cluster) collect(c *collector) {
 	c.metric("cluster_info", "Always 1.", "id")(1, k.State.Cluster.ID)
-	up := c.metric("cluster_node_up", "0 if the node is down. Without a leader: if it does not answer.", labelNode)
+	up := c.metric("cluster_node_up", "1 if the node is up, 0 if it is down. While the cluster has no leader, 0 means that the node does not respond.", labelNode)
 	for id, n := range k.State.Nodes.All() {
 		switch {
 		case n.Left || n.Removed:
@@ -50,14 +50,14 @@ func (k *Cluster) collect(c *collector) {
 }
 
 func (k *Cluster) collectCertificates(c *collector) {
-	expiry := c.metric("cluster_certificate_expiry_timestamp_seconds", "When the certificate of a host of the ingress expires.", labelSystem, "host")
+	expiry := c.metric("cluster_certificate_expiry_timestamp_seconds", "When the TLS certificate of an ingress host expires.", labelSystem, "host")
 	for host, need := range plan.CertificateNeeds(k.State) {
 		expiry.time(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
 	}
 }
 
 func (k *Cluster) collectProblems(c *collector) {
-	problems := c.metric("cluster_problems", "Problems that isonomia status lists now.", "code", "severity", labelSystem, labelService, labelNode)
+	problems := c.metric("cluster_problems", "Number of problems that isonomia status lists now.", "code", "severity", labelSystem, labelService, labelNode)
 	counts := map[[5]string]float64{}
 	for _, p := range health.Problems(k.State, k.Seen) {
 		counts[[...]string{string(p.Code), string(p.Severity), p.System, p.Service, p.Node}]++
@@ -69,9 +69,9 @@ func (k *Cluster) collectProblems(c *collector) {
 
 func (k *Cluster) collectSystems(c *collector) {
 	var (
-		generation = c.metric("cluster_generation", "Number of the system's newest generation.", labelSystem)
-		wanted     = c.metric("cluster_instances_wanted", "Instances that should serve, also those that fit nowhere. 0 for a job or a stopped service.", labelSystem, labelService)
-		ready      = c.metric("cluster_instances_ready", "Instances that serve, or sleep until they are called.", labelSystem, labelService)
+		generation = c.metric("cluster_generation", "Number of the system's newest generation (deployed version).", labelSystem)
+		wanted     = c.metric("cluster_instances_wanted", "Number of instances that should be running, including those that no node has capacity for. 0 for a job or a stopped service.", labelSystem, labelService)
+		ready      = c.metric("cluster_instances_ready", "Number of instances that are ready, or are sleeping until a client connects.", labelSystem, labelService)
 	)
 	for system, sys := range k.State.Systems.All() {
 		counts := health.Counts(k.State, k.Seen, system)
@@ -88,11 +88,11 @@ func (k *Cluster) collectSystems(c *collector) {
 func (k *Cluster) collectBackups(c *collector) {
 	var (
 		s        = k.State
-		taken    = c.metric("cluster_last_snapshot_timestamp_seconds", "When the newest snapshot that is not bad was taken.", labelSystem, labelService)
+		taken    = c.metric("cluster_last_snapshot_timestamp_seconds", "When the newest snapshot that has not failed verification was taken.", labelSystem, labelService)
 		verified = c.metric("cluster_last_verification_timestamp_seconds", "When a snapshot last passed its test restore.", labelSystem, labelService)
 		offsite  = c.metric("cluster_last_offsite_timestamp_seconds", "When the newest usable snapshot on the remote was taken.", labelSystem, labelService, "remote")
-		drilled  = c.metric("cluster_last_drill_timestamp_seconds", "When a drill last passed.", labelSystem, labelService)
-		backedUp = c.metric("cluster_last_backup_timestamp_seconds", "When the remote got its newest backup.", "remote")
+		drilled  = c.metric("cluster_last_drill_timestamp_seconds", "When a restore drill last passed.", labelSystem, labelService)
+		backedUp = c.metric("cluster_last_backup_timestamp_seconds", "When the backup remote received its newest backup.", "remote")
 	)
 	for name, r := range s.Remotes.All() {
 		backedUp.time(r.Last.At, name)

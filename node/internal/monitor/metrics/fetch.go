@@ -21,7 +21,7 @@ func (t *Target) Fetch(ctx context.Context, dataDir string, own map[string]int, 
 		port = own[t.Port]
 	}
 	if port == 0 {
-		return nil, errors.New("its process is not running")
+		return nil, errors.New("the service's process is not running")
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(t.Instance.Spec.Host, strconv.Itoa(port))+t.Path, nil)
 	if err != nil {
@@ -41,11 +41,11 @@ func (t *Target) Fetch(ctx context.Context, dataDir string, own map[string]int, 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("it answers with status %d", resp.StatusCode)
+		return nil, fmt.Errorf("the metrics endpoint responded with status %d", resp.StatusCode)
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if int64(len(text)) > limit {
-		return nil, fmt.Errorf("its answer has more than %d bytes", limit)
+		return nil, fmt.Errorf("the response of the metrics endpoint has more than %d bytes", limit)
 	}
 	return text, err
 }

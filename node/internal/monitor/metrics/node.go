@@ -37,22 +37,22 @@ func (n *Node) collect(c *collector) {
 	n.collectRaft(c)
 	n.collectMesh(c)
 	n.collectProxy(c)
-	c.metric("store_objects", "Objects of packages and snapshots in the store.")(float64(n.Store.Objects))
-	c.metric("store_damaged_objects", "Objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
-	c.metric("store_disk_bytes", "Size of the store on the disk.")(float64(n.Store.Disk))
+	c.metric("store_objects", "Number of objects in the node's package and snapshot store.")(float64(n.Store.Objects))
+	c.metric("store_damaged_objects", "Number of stored objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
+	c.metric("store_disk_bytes", "Size of the node's package and snapshot store on disk.")(float64(n.Store.Disk))
 }
 
 func (n *Node) collectServices(c *collector) {
 	define := func(name, help string) metric { return c.metric("service_"+name, help, labelSystem, labelService) }
 	var (
-		cpu            = define("cpu_seconds_total", "Processor time of all processes of the service.")
-		reservedCPU    = define("cpu_reserved_cores", "Cores in its resources block.")
-		memory         = define("memory_bytes", "Its anonymous and shared memory, without cached files.")
-		reservedMemory = define("memory_reserved_bytes", "Memory in its resources block.")
-		restarts       = define("restarts_total", "Restarts of its active instances by the node. Updates do not count.")
-		connections    = define("connections_total", "Closed connections to its addresses.")
-		received       = define("received_bytes_total", "Bytes from clients, counted when a connection closes.")
-		sent           = define("sent_bytes_total", "Bytes to clients, counted when a connection closes.")
+		cpu            = define("cpu_seconds_total", "CPU time used by all processes of the service.")
+		reservedCPU    = define("cpu_reserved_cores", "CPU cores reserved in the service's resources block.")
+		memory         = define("memory_bytes", "Anonymous and shared memory used by the service, excluding cached files.")
+		reservedMemory = define("memory_reserved_bytes", "Memory reserved in the service's resources block.")
+		restarts       = define("restarts_total", "Number of times the node restarted the service's active instances. Updates are not counted.")
+		connections    = define("connections_total", "Number of connections to the service that have been closed.")
+		received       = define("received_bytes_total", "Bytes received from clients, counted when a connection closes.")
+		sent           = define("sent_bytes_total", "Bytes sent to clients, counted when a connection closes.")
 	)
 	for name, r := range usage.Newest(n.State, n.ID) {
 		labels, needs := []string{name.System, name.Name}, usage.ReservedWith(n.State, r)
@@ -71,16 +71,16 @@ func (n *Node) collectServices(c *collector) {
 
 func (n *Node) collectMachine(c *collector) {
 	has, reserved := usage.Capacity(n.State.Nodes.At(n.ID)), usage.Reserved(n.State, n.ID)
-	c.metric("node_cpu_seconds_total", "Processor time of the whole machine.").ifKnown(n.Usage.CPUSeconds)
-	c.metric("node_cpu_reserved_cores", "Cores that services have reserved.").ifKnown(reserved.CPU)
-	c.metric("node_cpu_capacity_cores", "The node's attribute cores.").ifKnown(has.CPU)
-	c.metric("node_memory_used_bytes", "Memory of the machine that is not available.").ifKnown(n.Usage.Used.Memory)
+	c.metric("node_cpu_seconds_total", "CPU time used by the whole machine.").ifKnown(n.Usage.CPUSeconds)
+	c.metric("node_cpu_reserved_cores", "CPU cores that services have reserved.").ifKnown(reserved.CPU)
+	c.metric("node_cpu_capacity_cores", "CPU cores of the node, from its attribute named cores.").ifKnown(has.CPU)
+	c.metric("node_memory_used_bytes", "Memory in use on the machine: total minus available.").ifKnown(n.Usage.Used.Memory)
 	c.metric("node_memory_reserved_bytes", "Memory that services have reserved.").ifKnown(reserved.Memory)
-	c.metric("node_memory_capacity_bytes", "The node's attribute memory.").ifKnown(has.Memory)
-	c.metric("node_disk_used_bytes", "Space that is not available on the file system of the data directory.").ifKnown(n.Usage.Used.Disk)
-	c.metric("node_disk_reserved_bytes", "Space that services have reserved.").ifKnown(reserved.Disk)
-	c.metric("node_disk_capacity_bytes", "The node's attribute disk.").ifKnown(has.Disk)
-	stalls := c.metric("node_stall_seconds_total", "Time in which its work has waited: for cpu, memory or disk, or by steal.", "resource")
+	c.metric("node_memory_capacity_bytes", "Memory of the node, from its attribute named memory.").ifKnown(has.Memory)
+	c.metric("node_disk_used_bytes", "Space in use (total minus available) on the file system of the data directory.").ifKnown(n.Usage.Used.Disk)
+	c.metric("node_disk_reserved_bytes", "Disk space that services have reserved.").ifKnown(reserved.Disk)
+	c.metric("node_disk_capacity_bytes", "Disk space of the node, from its attribute named disk.").ifKnown(has.Disk)
+	stalls := c.metric("node_stall_seconds_total", "Time that the node's processes spent waiting for cpu, memory or disk, or lost to the hypervisor (steal).", "resource")
 	stalls.ifKnown(n.Usage.StallSeconds.CPU, "cpu")
 	stalls.ifKnown(n.Usage.StallSeconds.Memory, "memory")
 	stalls.ifKnown(n.Usage.StallSeconds.Disk, "disk")
@@ -88,16 +88,16 @@ func (n *Node) collectMachine(c *collector) {
 }
 
 func (n *Node) collectRaft(c *collector) {
-	c.metric("raft_has_leader", "1 if the node knows a leader.").flag(n.Raft.Leader != "")
+	c.metric("raft_has_leader", "1 if the node knows the current Raft leader.").flag(n.Raft.Leader != "")
 	c.metric("raft_is_leader", "1 if it leads.").flag(n.Raft.Leading)
 	c.metric("raft_is_voter", "1 if it votes.").flag(n.Raft.Voter)
-	c.metric("raft_applied_index", "Log index of the last command that it has applied.")(float64(n.Raft.StateIndex))
+	c.metric("raft_applied_index", "Raft log index of the last command that the node has applied.")(float64(n.Raft.StateIndex))
 	var (
-		term      = c.metric("raft_term", "Term of a raft server. It rises with each election.")
+		term      = c.metric("raft_term", "Current Raft term of the server. The term increases with each election.")
 		committed = c.metric("raft_commit_index", "Log index that a raft server knows to be committed.")
-		proposals = c.metric("raft_pending_proposals", "Proposals under way at a raft server.")
-		contact   = c.metric("raft_last_contact_seconds", "Time since a raft server heard the leader.")
-		write     = c.metric("raft_write_seconds", "Duration of a raft server's last write to its log, or of a longer one under way.")
+		proposals = c.metric("raft_pending_proposals", "Number of proposals in progress on the Raft server.")
+		contact   = c.metric("raft_last_contact_seconds", "Time since the Raft server last heard from the leader.")
+		write     = c.metric("raft_write_seconds", "Duration of a raft server's last write to its log, or of the write in progress if that is longer.")
 	)
 	if !slices.ContainsFunc(n.Raft.Servers, func(s raftfsm.Server) bool { return s.ID == n.ID }) {
 		return
@@ -132,13 +132,13 @@ func (n *Node) collectMesh(c *collector) {
 			offsets = append(offsets, p.Sample.Offset.Abs().Seconds())
 		}
 	}
-	peers := c.metric("mesh_peers", "Other members, as gossip sees them: alive, suspect or failed.", "status")
+	peers := c.metric("mesh_peers", "Number of other nodes, by gossip status: alive, suspect or failed.", "status")
 	for status, count := range byStatus {
 		peers(count, string(status))
 	}
-	c.metric("mesh_relayed_peers", "Members that the node reaches only through another.")(relayed)
-	c.metric("mesh_max_round_trip_seconds", "Longest round trip to a member.").ifKnown(largest(trips))
-	c.metric("mesh_max_clock_offset_seconds", "Largest difference from a member's clock.").ifKnown(largest(offsets))
+	c.metric("mesh_relayed_peers", "Number of nodes that this node reaches only through another node.")(relayed)
+	c.metric("mesh_max_round_trip_seconds", "Longest round-trip time to another node.").ifKnown(largest(trips))
+	c.metric("mesh_max_clock_offset_seconds", "Largest difference between this node's clock and another node's.").ifKnown(largest(offsets))
 }
 
 func largest(values []float64) *float64 {

@@ -13,11 +13,11 @@ func (k *Cluster) collectReplicas(c *collector) {
 	}
 	var (
 		s       = k.State
-		wanted  = c.metric("cluster_replicas_wanted", "Replicas that the model of a database server or a mirror asks for.", labelSystem, labelService)
+		wanted  = c.metric("cluster_replicas_wanted", "Number of replicas configured for a database server or a mirrored disk.", labelSystem, labelService)
 		primary = define("primary", "1 for the node of the primary, 0 for those of its replicas.")
 		inSync  = define("replica_in_sync", "1 if the replica has every acknowledged write.")
-		bytes   = define("replica_lag_bytes", "WAL, or bytes of a mirror, by which it is behind. Absent while it does not stream.")
-		seconds = define("replica_lag_seconds", "Time by which a server's replica is behind. Absent while it does not stream.")
+		bytes   = define("replica_lag_bytes", "Bytes of WAL or of a mirrored disk by which the replica is behind. Absent while the replica is not streaming.")
+		seconds = define("replica_lag_seconds", "Time by which a database replica is behind. Absent while the replica is not streaming.")
 	)
 	for component, all := range s.Replication.All() {
 		system, service, _ := state.SplitCustodyKey(component)
@@ -44,9 +44,9 @@ func (k *Cluster) collectReplicas(c *collector) {
 func (k *Cluster) collectMirrors(c *collector) {
 	var (
 		size     = c.metric("cluster_mirror_size_bytes", "Size of a mirror's disk, on each of its nodes.", labelSystem)
-		used     = c.metric("cluster_mirror_used_bytes", "How much of that is in use.", labelSystem)
-		held     = c.metric("cluster_mirror_writes_held", "1 while its writes wait for the replica.", labelSystem)
-		compared = c.metric("cluster_mirror_compared_timestamp_seconds", "When its two copies were last compared. Absent if they never were.", labelSystem)
+		used     = c.metric("cluster_mirror_used_bytes", "Space in use on a mirror's disk.", labelSystem)
+		held     = c.metric("cluster_mirror_writes_held", "1 while writes to the mirrored disk are waiting for the replica.", labelSystem)
+		compared = c.metric("cluster_mirror_compared_timestamp_seconds", "When the two copies of the mirrored disk were last compared. Absent if they never were.", labelSystem)
 	)
 	bySystem := map[string]*health.Mirror{} // two generations may share the disk
 	for key, seen := range k.Seen.Instances {

@@ -25,9 +25,9 @@ const (
 func (t Target) Check() error {
 	switch {
 	case t.Kind != state.ReceiverMail && (t.From != "" || len(t.To) > 0):
-		return errors.New("--from and --to are for mail only")
+		return errors.New("--from and --to apply only to mail receivers")
 	case t.Kind != state.ReceiverCommand && (t.User != "" || len(t.Command) > 0):
-		return errors.New("--user is for a command only; a login name belongs into the URL")
+		return errors.New("--user applies only to command receivers; put a login name in the URL")
 	case t.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(t.CA)):
 		return errors.New("--ca-file has no certificate in PEM form")
 	case strings.ContainsFunc(t.Secret, unicode.IsControl):
@@ -48,7 +48,7 @@ func (t Target) Check() error {
 	case state.ReceiverSlack, state.ReceiverDiscord, state.ReceiverNtfy, state.ReceiverHeartbeat:
 		return t.checkURLs(1, "https", "http")
 	}
-	return errors.New("the kind must be webhook, slack, discord, ntfy, mail, alertmanager, command or heartbeat")
+	return errors.New("the kind of receiver must be webhook, slack, discord, ntfy, mail, alertmanager, command or heartbeat")
 }
 
 func (t Target) checkURLs(most int, schemes ...string) error {
@@ -56,7 +56,7 @@ func (t Target) checkURLs(most int, schemes ...string) error {
 	case len(t.URLs) == 0:
 		return errors.New("the URL is missing: give it on standard input, or with --url-file")
 	case len(t.URLs) > most:
-		return fmt.Errorf("there are %d URLs, and the kind %s takes at most %d", len(t.URLs), t.Kind, most)
+		return fmt.Errorf("there are %d URLs, and a receiver of the kind %s accepts at most %d", len(t.URLs), t.Kind, most)
 	}
 	for i, raw := range t.URLs {
 		u, err := url.Parse(raw)
@@ -66,7 +66,7 @@ func (t Target) checkURLs(most int, schemes ...string) error {
 		case !slices.Contains(schemes, u.Scheme) || u.Hostname() == "":
 			return fmt.Errorf("URL %d must begin with %s://, and name a host", i+1, strings.Join(schemes, ":// or "))
 		case t.Kind == state.ReceiverNtfy && strings.Trim(u.Path, "/") == "":
-			return errors.New("the URL must end with the topic")
+			return errors.New("the URL must end with the ntfy topic")
 		}
 	}
 	return nil
@@ -91,7 +91,7 @@ func (t Target) checkMail() error {
 	}
 	for _, address := range append([]string{t.From}, t.To...) {
 		if _, err := mail.ParseAddress(address); err != nil {
-			return fmt.Errorf("%.80q is not one mail address", address)
+			return fmt.Errorf("%.80q is not a single valid mail address", address)
 		}
 	}
 	return nil
@@ -100,9 +100,9 @@ func (t Target) checkMail() error {
 func (t Target) checkCommand() error {
 	switch {
 	case len(t.URLs) > 0 || t.CA != "":
-		return errors.New("a command takes no URL and no --ca-file")
+		return errors.New("a command receiver accepts no URL and no --ca-file")
 	case len(t.Command) == 0 || !filepath.IsAbs(t.Command[0]):
-		return errors.New("a command must begin with the absolute path of a program that all managers have")
+		return errors.New("a command must begin with the absolute path of a program that is installed on all managers")
 	}
 	_, err := CommandUser(t.User, t.AllowRoot)
 	return err

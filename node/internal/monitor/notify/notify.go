@@ -69,7 +69,7 @@ func (t Target) send(ctx context.Context, n api.Notification) error {
 	case state.ReceiverCommand:
 		return t.command(ctx, n)
 	}
-	return &Error{Reason: "the release of this node does not know the receiver's kind"}
+	return &Error{Reason: "the release of this node does not support this kind of alert receiver"}
 }
 
 // explain takes the addresses out of an error.

@@ -162,7 +162,7 @@ func TestCheck(t *testing.T) {
 		return Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{url}, From: "a@example.org", To: []string{to}}}
 	}
 	for want, to := range map[string]Target{
-		"kind must":        target("canary"),
+		"kind of receiver must":        target("canary"),
 		"is missing":       target(state.ReceiverSlack),
 		"must begin":       target(state.ReceiverSlack, "example.org/canary"),
 		"malformed":        target(state.ReceiverSlack, "https://example.org:99999/canary"),
@@ -172,7 +172,7 @@ func TestCheck(t *testing.T) {
 		"absolute path":    {Kind: state.ReceiverCommand, Endpoint: api.Endpoint{Command: []string{"page canary"}}},
 		"only over TLS":    mail("smtp+plain://me:canary@example.org", "b@example.org"),
 		"needs both":       mail("smtp://me@example.org", "b@example.org"),
-		"one mail address": mail("smtp://example.org", "b@example.org\r\nBcc: c@example.org"),
+		"a single valid mail address": mail("smtp://example.org", "b@example.org\r\nBcc: c@example.org"),
 	} {
 		if err := to.Check(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%v, want %q", err, want)

@@ -73,7 +73,7 @@ func paragraph(a entry) string {
 	case a.Status == api.AlertResolved:
 		return text + fmt.Sprintf("  from %s to %s, id %s\n", since, a.Resolved.UTC().Format(timeLayout), a.ID)
 	case a.Flapping:
-		text += fmt.Sprintf("  comes and goes, since %s, id %s\n", since, a.ID)
+		text += fmt.Sprintf("  intermittent since %s, id %s\n", since, a.ID)
 	case a.ID != "":
 		text += fmt.Sprintf("  since %s, id %s\n", since, a.ID)
 	}

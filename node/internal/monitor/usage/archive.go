@@ -105,7 +105,7 @@ func (a *archive) run(ctx context.Context, log *slog.Logger) {
 		last = ctx.Err() != nil
 		err := a.flush()
 		if err != nil && !failing {
-			log.Warn("samples of usage stay in memory until they can be written", "err", err)
+			log.Warn("cannot write resource usage samples to disk; they stay in memory until they can be written", "err", err)
 		}
 		failing = err != nil
 	}

@@ -125,7 +125,7 @@ func TestOrderWaitsForAProxyWithoutItsAgent(t *testing.T) {
 	}
 	setDown(true)
 	w.deploy(shopIngress)
-	w.awaitProblem("has not reached n2, and 192.0.2.2 answers without it")
+	w.awaitProblem("has not reached n2, and 192.0.2.2 answers requests without that response")
 	setDown(false)
 	w.must(w.renew())
 	w.served(shop, "")
@@ -311,7 +311,7 @@ func TestBadSettings(t *testing.T) {
 	chain, key := selfSigned(t, 0, 1, shop)
 	for want, req := range map[string]api.CertificateSettingsRequest{
 		"https://": {Directory: new("http://ca.test")}, "without a login": {Directory: new("https://a:b@ca.test")}, "private key": {CA: new(chain + key)},
-		"no certificate": {CA: new("text")}, "one e-mail": {Email: new("a@example.org, b@example.org")}, "IP:PORT": {Resolver: new("ns.test")},
+		"no certificate": {CA: new("text")}, "a single valid e-mail": {Email: new("a@example.org, b@example.org")}, "IP:PORT": {Resolver: new("ns.test")},
 		"both": {EABKeyID: new("id")}, "the id": {EABKey: "abcd"}, "base64": {EABKeyID: new("id"), EABKey: "?"},
 	} {
 		if _, _, err := changedSettings(state.ACMESettings{}, req); !strings.Contains(fmt.Sprint(err), want) {

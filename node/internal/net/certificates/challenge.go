@@ -78,7 +78,7 @@ func (j *job) cleanUp(ctx context.Context) error {
 	next := j.Have
 	if record := next.Challenge.Record; record != "" {
 		if err := j.writeRecord(ctx, (*dnsprovider.Name).CleanUp); err != nil && ctx.Err() == nil {
-			j.emitf(api.EventCertificateFailed, "the TXT record %s may be left over: %v", record, err)
+			j.emitf(api.EventCertificateFailed, "the TXT record %s may not have been deleted: %v", record, err)
 		}
 	}
 	next.Challenge = state.ACMEChallenge{}
@@ -92,18 +92,18 @@ func (j *job) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string,
 	}
 	ready, lacking := j.awaitNodes(ctx)
 	if ready == 0 {
-		return "", errors.New("no node that serves the host can answer the CA")
+		return "", errors.New("no node that serves the host can answer the CA's HTTP challenge")
 	} else if len(lacking) == 0 {
 		return "", nil
 	}
-	doubt = "the answer for the CA has not reached " + strings.Join(lacking, ", ")
+	doubt = "the response to the CA's HTTP challenge has not reached " + strings.Join(lacking, ", ")
 	if f := j.Have.Failure; f.Count > 0 && (j.Have.Requested || time.Since(f.Since) > plan.DNSPatience) {
 		return doubt, nil
 	}
 	// A proxy outlives its agent. If it told the CA that there is no such token, the order would be lost.
 	addresses, _ := LookUp(ctx, j.s, j.host)
 	if denying := j.visitAll(ctx, addresses, routing.Challenge{Token: ch.Token, Answer: ch.KeyAuthorization})[answersOtherwise]; len(denying) > 0 {
-		return "", fmt.Errorf("%s, and %s answers without it", doubt, denying[0])
+		return "", fmt.Errorf("%s, and %s answers requests without that response", doubt, denying[0])
 	}
 	return doubt, nil
 }

@@ -59,7 +59,7 @@ func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, err
 // checkDNS records whether the host leads to the cluster. A resolver that fails says nothing about that.
 func (j *job) checkDNS(ctx context.Context) error {
 	if addresses, err := LookUp(ctx, j.s, j.host); err != nil {
-		j.cfg.Log.Warn("checking the DNS record of a host", "host", j.host, "err", err)
+		j.cfg.Log.Warn("cannot check the DNS record of a host", "host", j.host, "err", err)
 	} else if err := j.record(ctx, j.WithDNS(j.dnsFault(ctx, addresses))); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (j *job) dnsFault(ctx context.Context, addresses []netip.Addr) string {
 		return ""
 	}
 	if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return plan.CAMayReach(j.Need.Origin, a) }) {
-		return fmt.Sprintf("%s points to %s, which is no public address", j.host, addresses[0])
+		return fmt.Sprintf("%s points to %s, which is not a public address", j.host, addresses[0])
 	}
 	for _, n := range j.s.Nodes.All() {
 		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return a.String() == n.Host && j.Need.Ingress.ServedBy(n) && !n.Left })

@@ -73,7 +73,7 @@ func (m *Manager) follow(ctx context.Context) error {
 		maps.Copy(fetched, m.fetchKeys(ctx, hosts))
 	}
 	if lacking, err = m.install(ctx, fetched); err == nil && len(lacking) > 0 {
-		return fmt.Errorf("no manager has given it the key of %s", lacking[0])
+		return fmt.Errorf("no manager has sent this node the certificate key for %s", lacking[0])
 	}
 	return err
 }
@@ -168,7 +168,7 @@ func (m *Manager) readHeld() *held {
 	if errors.Is(err, fs.ErrNotExist) {
 		m.published = &routing.Certificates{} // a node without an ingress writes nothing
 	} else if err = cmp.Or(err, json.Unmarshal(text, &h)); err != nil {
-		m.cfg.Log.Warn("the certificates are fetched again", "file", m.cfg.File, "err", err)
+		m.cfg.Log.Warn("cannot read the saved certificates, so they are fetched again", "file", m.cfg.File, "err", err)
 		return &held{}
 	}
 	return &h

@@ -117,7 +117,7 @@ func (j *job) fail(ctx context.Context, cause error) error {
 	if err := j.record(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
 		return err
 	}
-	j.emitf(api.EventCertificateFailed, "%s got no new certificate: %s", j.host, reason)
+	j.emitf(api.EventCertificateFailed, "no new certificate could be obtained for %s: %s", j.host, reason)
 	return nil
 }
 

@@ -82,7 +82,7 @@ func (m *Manager) renewRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.Pr
 	if ca, err = m.signRoot(ctx, ca, key, old); err != nil {
 		return ca, err
 	}
-	m.cfg.Emit(api.Event{Kind: api.EventCertificate, Message: "the root of the local CA is renewed. Clients accept the former one only from " +
+	m.cfg.Emit(api.Event{Kind: api.EventCertificate, Message: "the root certificate of the local CA was renewed. Clients accept the previous root only from " +
 		stamp(old.NotBefore) + " to " + stamp(old.NotAfter) + "; give them the output of isonomia certificates root"})
 	return ca, nil
 }

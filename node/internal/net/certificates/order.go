@@ -81,7 +81,7 @@ func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
 	if o.Status == acme.StatusPending {
 		return nil
 	}
-	return as(plan.SetbackRejected, plainly(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the order has ended"})))
+	return as(plan.SetbackRejected, plainly(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
 }
 
 func (j *job) openOrder(ctx context.Context, c *client) (o acme.Order, err error) {
@@ -154,7 +154,7 @@ func (j *job) askWindow(ctx context.Context) error {
 	}
 	info, err := c.GetRenewalInfo(ctx, leaf)
 	if err != nil && !errors.Is(err, acme.ErrUnsupported) && ctx.Err() == nil {
-		j.cfg.Log.Warn("asking the CA when to renew", "host", j.host, "err", err)
+		j.cfg.Log.Warn("cannot ask the CA when to renew a certificate", "host", j.host, "err", err)
 	}
 	return j.record(ctx, j.WithWindow(info.SuggestedWindow.Start, info.SuggestedWindow.End, *cmp.Or(info.RetryAfter, &time.Time{})))
 }

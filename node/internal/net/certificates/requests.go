@@ -27,7 +27,7 @@ func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.C
 			return err
 		}
 		if s.Version < state.CertificatesVersion {
-			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know certificates",
+			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support certificates",
 				Hint: "Upgrade every node first; isonomia members shows their versions."}
 		}
 		c, err := decide(s)
@@ -50,12 +50,12 @@ func (m *Manager) Renew(ctx context.Context, host string, may func(system string
 		k.Have, out = k.Tidied(), describe(s, k)
 		switch earliest := k.EarliestRequest(); {
 		case !needed || !may(need.System):
-			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress of yours has HTTPS for %.260q", host), Hint: "See isonomia certificates."}
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress that you have access to serves HTTPS for %.260q", host), Hint: "See isonomia certificates."}
 		case need.Source == state.FromSecrets:
-			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "Replace it there: " + hintFor(need)}
+			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + hintFor(need)}
 		case earliest.After(k.Now):
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, stamp(earliest)),
-				Hint: "What is due is tried again by itself."}
+				Hint: "Certificates that are due for renewal are retried automatically."}
 		case out.Renewing && k.Have.Order.Account != "":
 			return nil, nil
 		}
@@ -97,7 +97,7 @@ func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSe
 		}
 		hooks[h.Name] = state.DNSHook{Command: h.Command, User: h.User, Env: h.Env, Systems: h.Systems, Wait: cmp.Or(h.Wait, defaultHookWait)}
 		if len(hooks) > maxHooks {
-			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a cluster has at most %d DNS hooks", maxHooks)}
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a cluster can have at most %d DNS hooks", maxHooks)}
 		}
 		return nil
 	})
@@ -112,7 +112,7 @@ func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateS
 		for system, sys := range s.Systems.All() {
 			for _, in := range sys.AllIngresses() {
 				if in.TLS.DNSHook == name || in.DNS != nil && in.DNS.Provider.Hook == name {
-					return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s of system %s uses the DNS hook %s", in.Name(), system, name), Hint: "Deploy that without it first."}
+					return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s of system %s uses the DNS hook %s", in.Name(), system, name), Hint: "First deploy that system without the hook."}
 				}
 			}
 		}

@@ -44,9 +44,9 @@ func changedSettings(s state.ACMESettings, req api.CertificateSettingsRequest) (
 	switch {
 	case err != nil:
 	case (req.EABKeyID != nil && s.EABKeyID != "") != (eabKey != ""):
-		err = errors.New("an external account needs both the id of its key and the key")
+		err = errors.New("an external ACME account needs both the id of its key and the key")
 	case max(len(s.Directory), len(s.Email), len(s.Resolver), len(s.EABKeyID), len(eabKey)) > maxSetting:
-		err = fmt.Errorf("a setting has at most %d bytes", maxSetting)
+		err = fmt.Errorf("a certificate setting can have at most %d bytes", maxSetting)
 	}
 	return s, eabKey, err
 }
@@ -61,7 +61,7 @@ func parseDirectory(text string) (string, error) {
 		return text, nil
 	}
 	if u, err := url.Parse(text); err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil {
-		return "", errors.New("the directory must be letsencrypt, letsencrypt-staging, local, or an https:// URL without a login")
+		return "", errors.New("the ACME directory must be letsencrypt, letsencrypt-staging, local, or an https:// URL without a login")
 	}
 	return text, nil
 }
@@ -73,7 +73,7 @@ func parseRoots(text string) (string, error) {
 	case strings.Contains(text, "PRIVATE KEY"):
 		return "", errors.New("the CA file has a private key: give only the certificate")
 	case !x509.NewCertPool().AppendCertsFromPEM([]byte(text)):
-		return "", errors.New("the CA file has no certificate in PEM")
+		return "", errors.New("the CA file has no certificate in PEM format")
 	}
 	return text, nil
 }
@@ -81,7 +81,7 @@ func parseRoots(text string) (string, error) {
 func parseEmail(text string) (string, error) {
 	address, err := mail.ParseAddress(text)
 	if err != nil {
-		return "", fmt.Errorf("%.80q is not one e-mail address", text)
+		return "", fmt.Errorf("%.80q is not a single valid e-mail address", text)
 	}
 	return address.Address, nil
 }
@@ -108,17 +108,17 @@ func parseEABKey(text string) (string, error) {
 func checkHook(h api.DNSHook, allowRoot bool) error {
 	switch {
 	case !state.ValidName(h.Name):
-		return fmt.Errorf("the name of a hook has at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)
+		return fmt.Errorf("the name of a DNS hook must consist of at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)
 	case len(h.Command) == 0 || !filepath.IsAbs(h.Command[0]):
-		return errors.New("a hook must begin with the absolute path of a program that all managers have")
+		return errors.New("a DNS hook must begin with the absolute path of a program that is installed on all managers")
 	case slices.ContainsFunc(h.Env, func(name string) bool { return name == "" || strings.ContainsAny(name, "= \x00") }):
-		return errors.New("--env takes only the name of a variable: its value belongs into the model's dns_env")
+		return errors.New("--env takes only the name of a variable: put its value in the model's dns_env")
 	case slices.ContainsFunc(h.Systems, func(name string) bool { return !state.ValidSystem(name) }):
-		return fmt.Errorf("not all of %.70q can be names of systems", h.Systems)
+		return fmt.Errorf("not all of %.70q are valid system names", h.Systems)
 	case h.Wait < 0 || h.Wait > maxHookWait:
-		return fmt.Errorf("the wait for a record must be from 0 to %v", maxHookWait)
+		return fmt.Errorf("the time to wait for a DNS record must be from 0 to %v", maxHookWait)
 	case len(fmt.Sprint(h)) > maxSetting:
-		return fmt.Errorf("a hook has at most %d bytes: put a script into a file", maxSetting)
+		return fmt.Errorf("a DNS hook can have at most %d bytes: put a longer script into a file", maxSetting)
 	}
 	_, err := notify.CommandUser(h.User, allowRoot)
 	return err

@@ -39,7 +39,7 @@ func (j *job) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, 
 	pauses := wait.Backoff{First: 250 * time.Millisecond, Most: 10 * time.Second}
 	for end := time.Now().Add(patience); !j.propagated(ctx, record, value); wait.For(ctx, pauses.Next()) {
 		if ctx.Err() != nil || time.Now().After(end) {
-			return fmt.Sprintf("the TXT record %s did not show within %v", record, patience), ctx.Err()
+			return fmt.Sprintf("the TXT record %s did not appear in DNS within %v", record, patience), ctx.Err()
 		}
 	}
 	return "", nil

@@ -33,11 +33,11 @@ func validate(host string, chain, key []byte, now time.Time) (tls.Certificate, e
 	case !bytes.Contains(key, []byte("PRIVATE KEY-----")):
 		return pair, errors.New("the key is not PEM: it has no line BEGIN PRIVATE KEY")
 	case err != nil:
-		return pair, fmt.Errorf("the key and the first certificate are no pair: %s", strings.TrimPrefix(err.Error(), "tls: "))
+		return pair, fmt.Errorf("the key and the first certificate do not match: %s", strings.TrimPrefix(err.Error(), "tls: "))
 	case begun != len(pair.Certificate):
 		return pair, errors.New("a certificate of the chain is cut off or damaged")
 	case len(chainPEM(pair.Certificate...)) > state.MaxSecret:
-		return pair, fmt.Errorf("the chain has more than %d KiB", state.MaxSecret>>10)
+		return pair, fmt.Errorf("the certificate chain has more than %d KiB", state.MaxSecret>>10)
 	}
 	for i, der := range pair.Certificate {
 		if _, err := x509.ParseCertificate(der); err != nil {
@@ -59,7 +59,7 @@ func validateLeaf(host string, leaf *x509.Certificate, now time.Time) error {
 	case len(leaf.ExtKeyUsage) > 0 && !slices.ContainsFunc(leaf.ExtKeyUsage, forServers):
 		return errors.New("the certificate is not for servers: its extended key usage lacks serverAuth")
 	case isRSA && rsaKey.N.BitLen() < minRSABits:
-		return fmt.Errorf("the key has %d bits, and clients want %d", rsaKey.N.BitLen(), minRSABits)
+		return fmt.Errorf("the key has %d bits, and clients require at least %d", rsaKey.N.BitLen(), minRSABits)
 	case now.Add(clockSlack).Before(leaf.NotBefore):
 		return &setbackError{err: fmt.Errorf("the certificate is not valid before %s", stamp(leaf.NotBefore)), until: leaf.NotBefore}
 	}

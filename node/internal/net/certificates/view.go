@@ -63,7 +63,7 @@ func Root(s *state.State) (api.LocalRoot, error) {
 		return api.LocalRoot{Certificate: root}, nil
 	}
 	return api.LocalRoot{}, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no local CA yet",
-		Hint: "It is made for the first host that needs it, such as shop.localhost. Deploy that first."}
+		Hint: "The local CA is created for the first host that needs it, such as shop.localhost. Deploy such a host first."}
 }
 
 // Settings returns the settings without their secret.

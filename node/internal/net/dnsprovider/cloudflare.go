@@ -39,7 +39,7 @@ type cloudflareName struct {
 
 func newCloudflare(transport http.RoundTripper, secret, token, name string) (*cloudflareName, error) {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, fmt.Errorf("secret %s is no API token of Cloudflare: set it to the token alone", secret)
+		return nil, fmt.Errorf("secret %s is not a Cloudflare API token: set it to the token alone", secret)
 	}
 	c := &cloudflareName{secret: secret, name: name, client: http.Client{Transport: transport, Timeout: requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
@@ -69,7 +69,7 @@ func (c *cloudflareName) lookUp(ctx context.Context) (zone string, records []lib
 		}
 		return zone, records, err
 	}
-	return "", nil, fmt.Errorf("the token in secret %s may read no zone of Cloudflare that has %s", c.secret, c.name)
+	return "", nil, fmt.Errorf("the token in secret %s cannot read any Cloudflare zone that contains %s", c.secret, c.name)
 }
 
 // envelope has the parts of an answer that the provider overlooks.
@@ -138,7 +138,7 @@ func (c *cloudflareName) send(req *http.Request) (resp *http.Response, answer en
 		resp.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	if err != nil {
-		return nil, answer, fmt.Errorf("the API of Cloudflare cannot be asked: %w", innermost(err))
+		return nil, answer, fmt.Errorf("the request to the Cloudflare API failed: %w", innermost(err))
 	}
 	if json.Unmarshal(body, &answer) == nil && resp.StatusCode == http.StatusOK && len(answer.Errors) == 0 {
 		return resp, answer, nil

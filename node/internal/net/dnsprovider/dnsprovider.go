@@ -116,7 +116,7 @@ func (n *Name) Addresses(ctx context.Context) (values []string, ttls map[string]
 	}
 	slices.Sort(values)
 	if values = slices.Compact(values); len(values) > state.MaxDNSValues/2 {
-		return nil, nil, &Error{text: fmt.Sprintf("it has %d address records, and the cluster handles %d", len(values), state.MaxDNSValues/2)}
+		return nil, nil, &Error{text: fmt.Sprintf("the host has %d address records, and the cluster can manage at most %d", len(values), state.MaxDNSValues/2)}
 	}
 	return values, ttls, err
 }
@@ -181,7 +181,7 @@ func (n *Name) writeText(ctx context.Context, text string, adds bool, write func
 			return err
 		}
 		if i := slices.IndexFunc(records, func(r libdns.RR) bool { return r.Type == typeCNAME }); i >= 0 && adds {
-			return n.failure(fmt.Errorf("%s is a CNAME for %s, and so takes no TXT record: delete it, or use a DNS hook that writes to its target", n.name, strings.TrimSuffix(records[i].Data, ".")))
+			return n.failure(fmt.Errorf("%s is a CNAME for %s, and so cannot have a TXT record: delete the CNAME, or use a DNS hook that writes to its target", n.name, strings.TrimSuffix(records[i].Data, ".")))
 		}
 	}
 	_, err := write(ctx, n.zone, []libdns.Record{libdns.TXT{Name: libdns.RelativeName(n.name, n.zone), TTL: challengeTTL, Text: text}})

@@ -220,7 +220,7 @@ func TestCloudflareKeepsItsProxyAndTTLs(t *testing.T) {
 func TestCloudflareFailures(t *testing.T) {
 	t.Parallel()
 	z, api := cloudflareZone()
-	if _, _, err := z.open(t, "shop.elsewhere.test", z.login).Addresses(t.Context()); !strings.Contains(fmt.Sprint(err), "may read no zone") {
+	if _, _, err := z.open(t, "shop.elsewhere.test", z.login).Addresses(t.Context()); !strings.Contains(fmt.Sprint(err), "cannot read any Cloudflare zone") {
 		t.Errorf("another zone: %v", err)
 	}
 	n := z.open(t, dnstest.Zone, z.login)

@@ -96,7 +96,7 @@ func parseListing(output string) (records []libdns.RR, err error) {
 		case strings.HasSuffix(value, ".") && isHost(value):
 			return []libdns.RR{{Type: typeCNAME, Data: value}}, nil // what follows belongs to the target
 		default:
-			return nil, errors.New("a line of its list is neither an IP address nor a name with a final dot")
+			return nil, errors.New("a line of the hook's output is neither an IP address nor a name with a final dot")
 		}
 	}
 	return records, nil

@@ -27,7 +27,7 @@ type updater struct {
 
 func newUpdater(p state.DNSProvider, key, name string) (*updater, error) {
 	if raw, err := base64.StdEncoding.DecodeString(key); err != nil || len(raw) == 0 {
-		return nil, fmt.Errorf("secret %s is no TSIG key: set it to the key alone, in base64", p.Secret)
+		return nil, fmt.Errorf("secret %s is not a TSIG key: set it to the key alone, in base64", p.Secret)
 	}
 	return &updater{DNSProvider: p, name: dns.Fqdn(name),
 		client: dns.Client{Net: "tcp", Timeout: requestTimeout, TsigSecret: map[string]string{dns.Fqdn(p.KeyName): key}}}, nil
@@ -43,7 +43,7 @@ func (u *updater) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.M
 	case answer != nil && answer.Rcode != dns.RcodeSuccess && !slices.Contains(also, answer.Rcode):
 		return nil, fmt.Errorf("the name server %s %s", u.Server, u.explain(answer.Rcode))
 	case err != nil:
-		return nil, fmt.Errorf("the name server %s cannot be asked: %w", u.Server, innermost(err))
+		return nil, fmt.Errorf("the name server %s cannot be queried: %w", u.Server, innermost(err))
 	case answer.IsTsig() == nil && answer.Rcode != dns.RcodeRefused:
 		return nil, fmt.Errorf("the name server %s does not sign its answer", u.Server)
 	}
@@ -53,8 +53,8 @@ func (u *updater) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.M
 func (u *updater) explain(code int) string {
 	why := map[int]string{
 		dns.RcodeBadKey:  fmt.Sprintf("does not know the key %s with %s, or does not let it change %s", u.KeyName, u.Algorithm, u.name),
-		dns.RcodeBadSig:  fmt.Sprintf("has another key than that of secret %s", u.Secret),
-		dns.RcodeBadTime: "has another time than the leader",
+		dns.RcodeBadSig:  fmt.Sprintf("has a different key from the one in secret %s", u.Secret),
+		dns.RcodeBadTime: "has a clock that differs from the clock of the cluster's leader",
 		dns.RcodeNotAuth: fmt.Sprintf("does not know the key %s with %s, does not let it change %s, or does not have its zone", u.KeyName, u.Algorithm, u.name),
 		dns.RcodeRefused: fmt.Sprintf("does not let the key %s change %s", u.KeyName, u.name),
 	}[code]
@@ -79,7 +79,7 @@ func (u *updater) findZone(ctx context.Context) (string, error) {
 			return zone, err
 		}
 	}
-	return "", fmt.Errorf("the name server %s has no zone with %s", u.Server, u.name)
+	return "", fmt.Errorf("the name server %s has no zone that contains %s", u.Server, u.name)
 }
 
 func (u *updater) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {

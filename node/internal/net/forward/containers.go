@@ -60,7 +60,7 @@ func (f *Forwarder) ServeSlotDatagrams(ctx context.Context, socket *net.UDPConn,
 func (f *Forwarder) enter(req Request) (net.Conn, error) {
 	r := f.table.Load().byTarget[req.Target]
 	if r == nil {
-		return nil, errors.New("the route has just ended")
+		return nil, errors.New("the route to the service has just been removed")
 	}
 	c, err := handoff.Enter(f.cfg.Dir, handoff.Entry{Instances: r.Instances, Port: req.Number, Datagrams: req.Datagrams})
 	if errors.Is(err, syscall.ECONNREFUSED) {

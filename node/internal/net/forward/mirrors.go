@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	errMirrorMoved = errors.New("the mirror has gone to another node since the request was sent")
+	errMirrorMoved = errors.New("the mirror has moved to another node since the request was sent")
 	errOtherMount  = errors.New("the mirror was mounted, or has lost a write, since the request was sent")
 )
 
@@ -83,7 +83,7 @@ func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 		case giveUp.IsZero():
 			giveUp = time.Now().Add(syncerPatience)
 		case time.Now().After(giveUp):
-			return fmt.Errorf("ask the mirror's syncer: %w", err)
+			return fmt.Errorf("ask the mirror's node to flush writes to disk: %w", err)
 		}
 		wait.For(ctx, pause.Next(), t.replaced)
 	}
@@ -112,7 +112,7 @@ func (s *syncerClient) connect() (net.Conn, error) {
 	}
 	switch s.node {
 	case "":
-		return nil, errors.New("no node has the mirror")
+		return nil, errors.New("no node has the mirrored disk")
 	case s.f.table.Load().Node:
 		return syncer.Dial(s.f.cfg.Dir, s.system)
 	}

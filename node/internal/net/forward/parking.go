@@ -23,7 +23,7 @@ func (f *Forwarder) openParking() *parking {
 	p := &parking{parked: map[int32]func(){}}
 	var err error
 	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
-		f.cfg.Log.Warn("idle connections will take more memory", "err", err)
+		f.cfg.Log.Warn("the proxy cannot suspend idle connections, so they will take more memory", "err", err)
 		return p
 	}
 	_ = unix.SetNonblock(p.epoll, true) // so Go's poller waits for it

@@ -28,7 +28,7 @@ const (
 	segmentSize      = 1220                  // fits an MTU of 1,280, as the packets of the mesh do
 )
 
-var errBlocked = errors.New("TCP does not get through")
+var errBlocked = errors.New("the node cannot be reached by TCP")
 
 // peer is what this node knows about the ways to another. The peer with its own id stands for its agent.
 type peer struct {
@@ -89,7 +89,7 @@ func (p *peer) overTCP(ctx context.Context, req Request) (*link, error) {
 		p.f.counts.tcp.Add(1)
 	}
 	if !answered(err) && !errors.Is(err, errBlocked) && ctx.Err() == nil && !p.blocked.Swap(true) {
-		p.f.cfg.Log.Info("TCP does not reach a node; using the mesh", "node", p.id, "err", err)
+		p.f.cfg.Log.Info("cannot reach a node by TCP; using the agents' UDP connection (mesh) instead", "node", p.id, "err", err)
 	}
 	return l, err
 }
@@ -195,7 +195,7 @@ func (p *peer) dialInTurn(ctx context.Context) (*link, error) {
 	case p.blocked.Load():
 		return nil, errBlocked
 	case len(p.addresses) == 0:
-		return nil, errors.New("no address is known")
+		return nil, errors.New("no address of the node is known")
 	}
 	return p.dial(ctx, p.addresses[p.preferred.Load()], p.ackTimeout())
 }

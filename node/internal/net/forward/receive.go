@@ -26,7 +26,7 @@ const (
 	upstreamLag    = 250 * time.Millisecond // the asking node may have a newer table
 )
 
-var errHandedOver = errors.New("a mirror's relay has taken the connection")
+var errHandedOver = errors.New("the connection was handed over to a mirror's replication relay")
 
 // linkServer accepts the links of other proxies.
 type linkServer struct {
@@ -172,7 +172,7 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 		return (ok || req.isForSyncer()) && req.Node == t.Node && t.member(from)
 	})
 	if t == nil {
-		return fmt.Errorf("no instance of %s/%s here serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
+		return fmt.Errorf("no instance of %s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
 	}
 	u, _ := t.upstream(req.Target, t.Node)
 	if u.LastResort && !req.Insist && len(t.byTarget[req.Target].Upstreams) > 1 {

@@ -28,7 +28,7 @@ const (
 	lastPause       = time.Second
 )
 
-var errLeftRoute = errors.New("the instance has just left its route")
+var errLeftRoute = errors.New("the instance has just stopped receiving new connections")
 
 // outcome is the result of an attempt at an upstream.
 type outcome struct {

@@ -30,7 +30,7 @@ var (
 		"If-Modified-Since", "If-Unmodified-Since", "X-Original-Uri", "X-Original-Method", "X-Replaced-Path",
 		"X-Forwarded-Prefix", "X-Forwarded-Uri", "X-Forwarded-Method"}
 
-	errAdmitted = errors.New("the answer is not for the visitor")
+	errAdmitted = errors.New("the authentication service accepted the request, so its response is not sent to the client")
 )
 
 // dropIdentity removes what only a forward authentication may say. Credentials are the visitor's to send, and are replaced later.

@@ -84,7 +84,7 @@ func (b *balancer) connect(ctx context.Context, s *search) (*attempt, error) {
 		}
 		if hopeless := s.outside != "" || isMismatch(s.dialErr); hopeless && ctx.Err() == nil {
 			b.warning.Do(func() {
-				b.log.Warn("the ingress cannot connect", "to", cmp.Or(s.outside, s.target.Service), "err", s.dialErr)
+				b.log.Warn("the ingress cannot connect to an upstream server", "to", cmp.Or(s.outside, s.target.Service), "err", s.dialErr)
 			})
 			return nil, errUpstreamFailed
 		}

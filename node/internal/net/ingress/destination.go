@@ -70,7 +70,7 @@ func checkResolved(host, address string) error {
 	if a := at.Addr().Unmap(); a.IsGlobalUnicast() || host == "localhost" && a.IsLoopback() {
 		return nil
 	}
-	return fmt.Errorf("%s leads to %s: write that address as the upstream if you mean it", host, at.Addr())
+	return fmt.Errorf("%s resolves to %s: if that is intended, write that address as the upstream", host, at.Addr())
 }
 
 // isMismatch reports whether a handshake has failed for a reason that waiting does not mend.

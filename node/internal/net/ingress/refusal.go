@@ -34,7 +34,7 @@ var (
 	errBusy              = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "The service is busy. Try again shortly."}
 	errUnavailable       = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
 	errUpstreamFailed    = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
-	errNotSynced         = &refusal{http.StatusBadGateway, accesslog.NotSynced, "The request was handled, but what it has changed may not be saved."}
+	errNotSynced         = &refusal{http.StatusBadGateway, accesslog.NotSynced, "The request was handled, but its changes may not have been saved."}
 	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
 	errClientTimeout     = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
 	errNoFile            = &refusal{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}
@@ -42,7 +42,7 @@ var (
 	errAuthFailed        = &refusal{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
 	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server."}
 	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The site's server leads back to the site."}
-	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client has left."}
+	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client closed the connection."}
 )
 
 const (

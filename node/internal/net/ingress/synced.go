@@ -54,7 +54,9 @@ func (x *exchange) awaitSync() error {
 	if err == nil || x.ctx.Err() != nil {
 		return err
 	}
-	x.server.balancer.warning.Do(func() { x.server.log.Warn("a response is withheld", "system", x.write.System, "err", err) })
+	x.server.balancer.warning.Do(func() {
+		x.server.log.Warn("an HTTP response is withheld, because the request's writes could not be confirmed on the mirrored disk", "system", x.write.System, "err", err)
+	})
 	x.cancel(errNotSynced)
 	return errNotSynced
 }

@@ -112,7 +112,7 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 	switch {
 	case errors.Is(err, keeper.ErrUnknownOp):
 		if len(a.stored.Sites) > 0 { // all else works as it did with that keeper
-			status.Fault = "its keeper is of an earlier release, and cannot serve an ingress"
+			status.Fault = "the node's keeper process runs an earlier release, and cannot serve an ingress"
 			status.Obstacles = []state.Obstacle{{Kind: state.ObstacleProxy, Detail: status.Fault}}
 		}
 	case err != nil:

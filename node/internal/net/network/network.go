@@ -159,7 +159,7 @@ func (n *Network) record(in input, status health.Proxy) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if status.Fault != "" && n.status.Fault == "" {
-		n.cfg.Log.Warn("setting the routes between services", "err", status.Fault)
+		n.cfg.Log.Warn("cannot set the routes between services", "err", status.Fault)
 	}
 	close(n.passed)
 	n.applied, n.status, n.passed = in, status, make(chan struct{})

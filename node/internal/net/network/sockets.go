@@ -29,7 +29,7 @@ func (p Ports) Check() error {
 	const flags = "(--ingress-http-port, --ingress-https-port)"
 	for _, port := range []int{p.HTTP, p.HTTPS} {
 		if port < 0 || port > math.MaxUint16 {
-			return fmt.Errorf("a port is between 1 and 65535, not %d %s", port, flags)
+			return fmt.Errorf("a port must be between 1 and 65535, not %d %s", port, flags)
 		}
 	}
 	if port := cmp.Or(p.HTTP, state.HTTPPort); port == cmp.Or(p.HTTPS, state.HTTPSPort) {

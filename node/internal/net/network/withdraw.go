@@ -25,6 +25,6 @@ func (n *Network) Withdraw(ctx context.Context) {
 		}
 	}
 	if err := n.files.publish(ctx, proxy.FileRoutes, routes); err != nil {
-		n.cfg.Log.Warn("leading clients to other nodes", "err", err)
+		n.cfg.Log.Warn("cannot redirect clients to other nodes", "err", err)
 	}
 }

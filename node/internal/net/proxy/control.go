@@ -79,7 +79,7 @@ func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running b
 	return nil, false, err
 }
 
-var errUnknownRequest = errors.New("it is of an earlier release")
+var errUnknownRequest = errors.New("the proxy process runs an earlier release")
 
 // Load returns when every running proxy goes by the new content of a file. Write the file first, for one that starts meanwhile.
 func (h Home) Load(ctx context.Context, f File, content []byte) error {

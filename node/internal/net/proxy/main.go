@@ -61,7 +61,7 @@ func dropRoot() error {
 	err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(handoff.UID), syscall.Setuid(handoff.UID),
 		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)) // a change of user clears it
 	if os.Getppid() != keeper {
-		return errors.New("the keeper has ended")
+		return errors.New("the keeper process, which supervises the proxy, has exited")
 	}
 	return err
 }

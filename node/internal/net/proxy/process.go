@@ -103,7 +103,7 @@ func (p *process) run(channel *net.UnixConn) error {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("take a socket from the keeper: %w", err)
+			return fmt.Errorf("receive a socket from the keeper process: %w", err)
 		}
 		sockets[s.Name].Close()
 		delete(sockets, s.Name)
@@ -131,7 +131,7 @@ func (p *process) serve(ctx context.Context, s handoff.Socket) {
 		p.serving.Go(func() {
 			// A listener that the keeper has shut down gives EINVAL.
 			if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.EINVAL) {
-				p.log.Warn("a socket is served no more", "socket", s.Name, "err", err)
+				p.log.Warn("the proxy has stopped serving a socket", "socket", s.Name, "err", err)
 			}
 		})
 	}

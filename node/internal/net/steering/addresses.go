@@ -84,7 +84,7 @@ func (v *mover) move(ctx context.Context, s *state.State, a state.Address, to st
 	}
 	err := v.cfg.Propose(ctx, state.SetAddress{Address: a})
 	if err == nil && to != "" {
-		v.emitf(api.EventFloating, "", "the floating address %s goes to %s", a.IP, s.NodeName(to))
+		v.emitf(api.EventFloating, "", "the floating address %s moves to %s", a.IP, s.NodeName(to))
 	}
 	return err
 }
@@ -134,7 +134,7 @@ func (v *mover) runHook(ctx context.Context, s *state.State, a state.Address) (o
 		output, err = health.PlainText(failed.Stderr, state.MaxOutput), failed.Err
 	}
 	if err != nil {
-		err = fmt.Errorf("its hook failed on %s: %w", s.NodeName(v.cfg.Node), err)
+		err = fmt.Errorf("the address's hook failed on %s: %w", s.NodeName(v.cfg.Node), err)
 	}
 	return output, err
 }

@@ -50,7 +50,7 @@ func (m *Manager) tell(ctx context.Context, s *state.State, claims []serving.Cla
 	for _, claim := range claims {
 		status := statuses[claim.IP]
 		if tooOld {
-			status.Unable = "the keeper is of an earlier release"
+			status.Unable = "the keeper process runs an earlier release"
 		}
 		if status.Unable != "" {
 			obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleAddress, Host: claim.IP.String(), Detail: status.Unable})

@@ -164,7 +164,7 @@ func (r *recordKeeper) attempt(ctx context.Context, s *state.State) error {
 	if records.Fault = r.tries.failed(goal, before, err); records.Fault == before {
 		return nil
 	}
-	r.emitf(api.EventDNSFailed, r.System, "the DNS records of %s cannot be kept: %s", r.Host, records.Fault.Reason)
+	r.emitf(api.EventDNSFailed, r.System, "the DNS records of %s cannot be updated: %s", r.Host, records.Fault.Reason)
 	if failure != nil && failure.Output != "" {
 		r.emitf(api.EventDNSFailed, r.System, "the DNS hook %s wrote: %s", r.Ingress.DNS.Provider.Hook, failure.Output)
 	}
@@ -212,7 +212,7 @@ func (r *recordKeeper) synchronise(ctx context.Context) error {
 			r.finish(s, goal, inUse, writes > 0)
 			return nil
 		case writes == maxWrites:
-			return errors.New("the provider takes the changes, but does not list them")
+			return errors.New("the DNS provider accepts the changes, but does not list the changed records")
 		}
 		if err := r.write(ctx, change); err != nil {
 			return err

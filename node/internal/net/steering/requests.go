@@ -32,7 +32,7 @@ func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.C
 			return err
 		}
 		if s.Version < state.AddressVersion {
-			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know addresses",
+			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support floating and public addresses",
 				Hint: "Upgrade every node first; isonomia members shows their versions."}
 		}
 		c, err := decide(s)
@@ -49,7 +49,7 @@ func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.C
 func parseAddress(text string) (string, error) {
 	ip, err := netip.ParseAddr(text)
 	if err != nil || !ip.IsGlobalUnicast() || ip.Zone() != "" {
-		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.60q is no address at which visitors could arrive", text), Hint: "Write one IP address, without a mask: 192.168.1.50."}
+		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.60q is not an IP address that clients could connect to", text), Hint: "Write one IP address, without a mask: 192.168.1.50."}
 	}
 	return ip.Unmap().String(), nil
 }
@@ -75,7 +75,7 @@ func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error 
 		}
 		for id, n := range s.Nodes.Refs("") {
 			if (n.Host == ip || s.ListenHost(id) == ip) && !n.Removed && (req.Floating || id != next.Node) {
-				return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the own address of %s", ip, n.Name), Hint: "Choose one that no machine has, and that DHCP gives to none."}
+				return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is already the address of node %s", ip, n.Name), Hint: "Choose an address that no machine uses, and that DHCP does not assign."}
 			}
 		}
 		return state.SetAddress{Address: next}, nil
@@ -85,17 +85,17 @@ func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error 
 func checkRequest(req api.AddressRequest, allowRoot bool) error {
 	switch {
 	case req.Floating == (req.Node != ""):
-		return errors.New("an address either floats, or is on one node")
+		return errors.New("an address is either floating or assigned to one node, not both")
 	case !req.Floating && len(req.Systems)+len(req.Hook)+len(req.User) > 0:
-		return errors.New("only a floating address has systems and a hook")
+		return errors.New("only a floating address can have systems and a hook")
 	case len(req.Hook) == 0 && req.User != "":
-		return errors.New("only a hook has a user")
+		return errors.New("a user can be specified only together with a hook")
 	case len(req.Hook) > 0 && !filepath.IsAbs(req.Hook[0]):
-		return errors.New("a hook must begin with the absolute path of a program that all managers have")
+		return errors.New("a hook must begin with the absolute path of a program that is installed on all managers")
 	case slices.ContainsFunc(req.Systems, func(name string) bool { return !state.ValidSystem(name) }):
-		return fmt.Errorf("not all of %.70q can be names of systems", req.Systems)
+		return fmt.Errorf("not all of %.70q are valid system names", req.Systems)
 	case len(fmt.Sprint(req)) > maxSettings:
-		return fmt.Errorf("an address has at most %d bytes of settings: put a script into a file", maxSettings)
+		return fmt.Errorf("an address can have at most %d bytes of settings: put a longer script into a file", maxSettings)
 	}
 	_, err := notify.CommandUser(req.User, allowRoot)
 	return err
@@ -114,7 +114,7 @@ func ownerFor(s *state.State, have state.Address, name string) (string, error) {
 		}
 	}
 	if others >= maxOfOneNode {
-		return "", &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a node has at most %d addresses", maxOfOneNode), Hint: "See isonomia addresses."}
+		return "", &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a node can have at most %d addresses", maxOfOneNode), Hint: "See isonomia addresses."}
 	}
 	return n.ID, refuseIfFloatsInUse(s, have)
 }
@@ -123,7 +123,7 @@ func refuseIfFloatsInUse(s *state.State, a state.Address) error {
 	for system, sys := range s.Systems.Refs("") {
 		for _, in := range sys.AllIngresses() {
 			if a.FloatsFor(system) && slices.Contains(in.Floating, a.IP) {
-				return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the floating address of %s, in system %s", a.IP, in.Name(), system), Hint: "Deploy that without it first."}
+				return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the floating address of %s, in system %s", a.IP, in.Name(), system), Hint: "First deploy that system without the address."}
 			}
 		}
 	}
@@ -152,8 +152,8 @@ func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool
 		all := serving.KeptHosts(s)
 		i := slices.IndexFunc(all, func(k serving.Kept) bool { return k.Host == out.Host && k.System == system })
 		if i < 0 {
-			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s keeps no DNS records for %.260q", system, text),
-				Hint: "Its ingress needs a dns block. To see the hosts and their systems: isonomia ingress"}
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s manages no DNS records for %.260q", system, text),
+				Hint: "The system's ingress needs a dns block. To see the hosts and their systems: isonomia ingress"}
 		}
 		records, known := s.DNSRecords.Get(out.Host)
 		if !known || records.Fault.Reason != "" {
@@ -165,8 +165,8 @@ func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool
 		}
 		if lost := all[i].Irreplaceable(s, foreign); len(lost) > 0 && !confirmed {
 			return nil, &api.Error{Code: api.CodeConflict,
-				Message: fmt.Sprintf("%s would lose the visitors who come by %s: it would lead only to %s", out.Host, strings.Join(lost, ", "), strings.Join(state.SortedKeys(all[i].Eligible(s)), ", ")),
-				Hint:    "First state the public addresses of the nodes: see isonomia addresses add --help. To go ahead without them, add --yes."}
+				Message: fmt.Sprintf("%s would lose the clients that connect by %s: it would point only to %s", out.Host, strings.Join(lost, ", "), strings.Join(state.SortedKeys(all[i].Eligible(s)), ", ")),
+				Hint:    "First add the public addresses of the nodes: see isonomia addresses add --help. To go ahead without them, add --yes."}
 		}
 		records.Own = maps.Collect(maps.All(records.Own))
 		for _, value := range foreign {
@@ -175,7 +175,7 @@ func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool
 		return state.RecordDNS{Host: out.Host, Records: records}, nil
 	})
 	if err == nil && len(out.Replaced) > 0 {
-		m.emitf(api.EventDNS, system, "%s led to %s; the cluster replaces that, by request", out.Host, strings.Join(out.Replaced, ", "))
+		m.emitf(api.EventDNS, system, "%s pointed to %s; the cluster replaces those DNS records at a user's request", out.Host, strings.Join(out.Replaced, ", "))
 	}
 	return out, err
 }

@@ -285,7 +285,7 @@ func TestHookRoutesTheAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.dies("n1")
-	w.awaitProblem("cannot be moved to n2: its hook failed on n1: exit status 1")
+	w.awaitProblem("cannot be moved to n2: the address's hook failed on n1: exit status 1")
 	end()
 	if err := os.Remove(broken); err != nil {
 		t.Fatal(err)
@@ -309,14 +309,14 @@ func TestBadAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, req := range map[string]api.AddressRequest{
-		"no address at which":     {Address: "10.0.0.60/24", Floating: true},
-		"either floats":           {Address: "10.0.0.60"},
-		"own address of n2":       {Address: "10.0.0.2", Floating: true},
-		"own address of n3":       {Address: "10.0.0.3", Node: "n1"},
-		"no node":                 {Address: "10.0.0.60", Node: "n9"},
-		"absolute path":           {Address: "10.0.0.60", Floating: true, Hook: []string{"assign"}},
-		"only a floating address": {Address: "10.0.0.60", Node: "n1", Systems: []string{"shop"}},
-		"the floating address of": {Address: floats, Node: "n1"},
+		"not an IP address that":         {Address: "10.0.0.60/24", Floating: true},
+		"either floating":                {Address: "10.0.0.60"},
+		"already the address of node n2": {Address: "10.0.0.2", Floating: true},
+		"already the address of node n3": {Address: "10.0.0.3", Node: "n1"},
+		"no node":                        {Address: "10.0.0.60", Node: "n9"},
+		"absolute path":                  {Address: "10.0.0.60", Floating: true, Hook: []string{"assign"}},
+		"only a floating address":        {Address: "10.0.0.60", Node: "n1", Systems: []string{"shop"}},
+		"the floating address of":        {Address: floats, Node: "n1"},
 	} {
 		if err := w.AddAddress(t.Context(), req); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%+v: %v, want %q", req, err, want)

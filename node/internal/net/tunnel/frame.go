@@ -24,7 +24,7 @@ const (
 	overhead   = 64 // of a segment in memory, so that tiny ones fill a window too
 )
 
-var errProtocol = errors.New("the other end of a tunnel breaks the protocol")
+var errProtocol = errors.New("the other end of a tunnel violated the protocol")
 
 // frame is a frame as it is sent: see the package comment.
 type frame []byte

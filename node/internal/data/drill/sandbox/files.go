@@ -74,7 +74,7 @@ func makeRoot(dir string) error {
 	m := mirror{types: mountTypes(string(table))}
 	m.showEntries("/")
 	if programs, _ := os.ReadDir(root + "/usr"); len(programs) == 0 {
-		return errors.Join(errors.New("the machine's programs cannot be shown through an overlay"), m.failed)
+		return errors.Join(errors.New("the machine's programs cannot be mounted into the sandbox with overlayfs"), m.failed)
 	}
 	return cmp.Or(makeDevices(), mount("proc", root+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
 		mount("/sys", root+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), readOnly(root+"/sys")) // control groups stay writable, for limits

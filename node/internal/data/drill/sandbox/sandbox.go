@@ -61,7 +61,7 @@ func Run(ctx context.Context, spec Spec, stdin io.Reader, stdout io.Writer) erro
 // Available returns why this process cannot make a sandbox.
 func Available() error {
 	if !runner.CanIsolate() {
-		return errors.New("this agent may not make the namespaces that cut a service off from production")
+		return errors.New("this agent is not permitted to create the namespaces that isolate a service from production")
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func Available() error {
 func enter(args []string) error {
 	var spec Spec
 	if len(args) != 1 || json.Unmarshal([]byte(args[0]), &spec) != nil || os.Getpid() != 1 {
-		return errors.New("a sandbox needs its description, and namespaces of its own")
+		return errors.New("a sandbox must be started with its configuration, and in its own namespaces")
 	}
 	unix.Umask(0o022)
 	if err := changeRoot(spec); err != nil {
@@ -81,7 +81,7 @@ func enter(args []string) error {
 	}
 	_ = os.WriteFile("/proc/self/oom_score_adj", fmt.Append(nil, confine.ChoreScore), 0) // the kernel should kill these before a service
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
-		return fmt.Errorf("give up the right to mount: %w", err)
+		return fmt.Errorf("drop the privilege to mount file systems: %w", err)
 	}
 	return unix.Exec(program, []string{runner.Self, spec.Work}, os.Environ())
 }
