@@ -35,7 +35,7 @@ func TestActionPlans(t *testing.T) {
 	}
 
 	home := c.S.NodeName(c.Instance("db").Node)
-	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, nil, func(string) bool { return true })), "Action:move Service:db", "its data move with it")
+	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, nil, func(string) bool { return true })), "Action:move Service:db", "its data moves with it")
 	says(text(drainPlan(c.S, api.DrainRequest{Node: home}, nil, func(string) bool { return false })), "Plans:[]")
 
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: there is no snapshot")
@@ -47,7 +47,7 @@ func TestActionPlans(t *testing.T) {
 	says(restore(api.RestoreRequest{Service: "solo", Generation: 1}), "Warnings:[snapshot 1 has failed", "Plans:[]")
 
 	c.Fenced(home)
-	says(restore(api.RestoreRequest{Service: "db"}), "refused: the data of db are on "+home)
+	says(restore(api.RestoreRequest{Service: "db"}), "refused: the data of db is on "+home)
 	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "refused: no node that is up")
 	snap.Holders = []string{"id-n1", "id-n2"}
 	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)

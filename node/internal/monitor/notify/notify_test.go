@@ -162,16 +162,16 @@ func TestCheck(t *testing.T) {
 		return Target{Kind: state.ReceiverMail, Endpoint: api.Endpoint{URLs: []string{url}, From: "a@example.org", To: []string{to}}}
 	}
 	for want, to := range map[string]Target{
-		"kind of receiver must":        target("canary"),
-		"is missing":       target(state.ReceiverSlack),
-		"must begin":       target(state.ReceiverSlack, "example.org/canary"),
-		"malformed":        target(state.ReceiverSlack, "https://example.org:99999/canary"),
-		"at most 1":        target(state.ReceiverHeartbeat, "https://example.org/canary", "https://example.org"),
-		"topic":            target(state.ReceiverNtfy, "https://example.org/"),
-		"signing key":      target(state.ReceiverWebhook, "https://example.org/canary"),
-		"absolute path":    {Kind: state.ReceiverCommand, Endpoint: api.Endpoint{Command: []string{"page canary"}}},
-		"only over TLS":    mail("smtp+plain://me:canary@example.org", "b@example.org"),
-		"needs both":       mail("smtp://me@example.org", "b@example.org"),
+		"kind of receiver must":       target("canary"),
+		"is missing":                  target(state.ReceiverSlack),
+		"must begin":                  target(state.ReceiverSlack, "example.org/canary"),
+		"malformed":                   target(state.ReceiverSlack, "https://example.org:99999/canary"),
+		"at most 1":                   target(state.ReceiverHeartbeat, "https://example.org/canary", "https://example.org"),
+		"topic":                       target(state.ReceiverNtfy, "https://example.org/"),
+		"signing key":                 target(state.ReceiverWebhook, "https://example.org/canary"),
+		"absolute path":               {Kind: state.ReceiverCommand, Endpoint: api.Endpoint{Command: []string{"page canary"}}},
+		"only over TLS":               mail("smtp+plain://me:canary@example.org", "b@example.org"),
+		"needs both":                  mail("smtp://me@example.org", "b@example.org"),
 		"a single valid mail address": mail("smtp://example.org", "b@example.org\r\nBcc: c@example.org"),
 	} {
 		if err := to.Check(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {

@@ -174,7 +174,7 @@ if [ $1 = present ]; then (sleep 0.1; printf %s "$3" > $0/$2) >/dev/null 2>&1 & 
 	set("other", "TOKEN")
 	w.awaitProblem("system shop may not use")
 	set("shop", "OTHER")
-	w.awaitProblem("does not take the variable TOKEN")
+	w.awaitProblem("does not accept the variable TOKEN")
 	w.wantOrders(0)
 	set("shop", "TOKEN")
 	w.awaitProblem("(?s)exit status 1.*exit status 1")
@@ -279,7 +279,7 @@ func TestOwnCertificate(t *testing.T) {
 	pair := func(chain, key string) [2]string { return [2]string{chain, key} }
 	nextChain, nextKey := selfSigned(t, 0, 90, shop)
 	for want, bad := range map[string][2]string{
-		"no pair": {nextChain, key}, "certificate is not PEM": {key, chain}, "key is not PEM": {nextChain, "text"}, "cut off": {chain + chain[:100], key},
+		"do not match": {nextChain, key}, "certificate is not PEM": {key, chain}, "key is not PEM": {nextChain, "text"}, "cut off": {chain + chain[:100], key},
 		"passphrase": {nextChain, "-----BEGIN ENCRYPTED PRIVATE KEY-----"}, "subjectAltName": pair(selfSigned(t, 0, 9)),
 		"but for example.org": pair(selfSigned(t, 0, 9, "example.org")), "expired at": pair(selfSigned(t, -9, -1, shop)), "not valid before": pair(selfSigned(t, 1, 9, shop)),
 	} {
