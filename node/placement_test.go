@@ -25,7 +25,7 @@ func TestPlanExplains(t *testing.T) {
 		t.Fatalf("%+v", plan)
 	}
 	p := plan.Placements[0]
-	if len(p.On) != 1 || p.On[0].Node != "b" || p.On[0].Why == "" || len(p.Not) != 1 || p.Not[0] != (api.NodeReason{Node: "a", Why: "constraint zone = east: it has no zone"}) {
+	if len(p.On) != 1 || p.On[0].Node != "b" || p.On[0].Why == "" || len(p.Not) != 1 || p.Not[0] != (api.NodeReason{Node: "a", Why: "constraint zone = east: the node has no zone"}) {
 		t.Errorf("%+v", p)
 	}
 	req.Explain = []string{"nobody"}
@@ -34,7 +34,7 @@ func TestPlanExplains(t *testing.T) {
 	}
 	req.Files["s.hcl"] = []byte(strings.Replace(text, "1MiB", "900TiB", 1))
 	var refused *api.Error
-	if _, err := a.Plan(t.Context(), req); !errors.As(err, &refused) || refused.Code != api.CodeInvalidModel || !strings.Contains(strings.Join(refused.Diagnostics, ""), "no room: it needs") {
+	if _, err := a.Plan(t.Context(), req); !errors.As(err, &refused) || refused.Code != api.CodeInvalidModel || !strings.Contains(strings.Join(refused.Diagnostics, ""), "not enough capacity: the service needs") {
 		t.Errorf("%v", err)
 	}
 }
