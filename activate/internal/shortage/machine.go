@@ -1,5 +1,5 @@
 // Package shortage decides how a node's memory is shared, and who suffers when it runs out. It does no I/O.
-// docs/reference/MEMORY.md has the rules. All amounts are bytes.
+// docs/internals/CONTAINERS.md has the rules. All amounts are bytes.
 package shortage
 
 import "time"

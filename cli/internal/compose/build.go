@@ -170,7 +170,7 @@ func (t *translator) build(s *service) *Build {
 		if t.variables.token.MatchString(arg) {
 			b.env = append(b.env, t.variables.reveal(arg))
 			arg, _, _ = strings.Cut(arg, "=")
-			t.warn(at.in("args", arg), "Pass the password to the build with build.secrets instead of build.args.", "the image may keep the password in %s", arg)
+			t.warn(at.in("args", arg), "Pass the password to the build with build.secrets instead of build.args.", "the built image may contain the password from the build argument %s", arg)
 		}
 		flag("build-arg", arg)
 	}

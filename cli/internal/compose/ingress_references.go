@@ -47,7 +47,7 @@ func (t *translator) servedPackage(at place, dir string) string {
 	}
 	for _, volume := range t.writable {
 		if _, inside := below(volume, dir); inside {
-			t.warn(at, "To publish files that services write, run a service that serves this directory.", "visitors do not see what services write to %s", shown)
+			t.warn(at, "To publish files that services write, run a service that serves this directory.", "the ingress serves a deployed copy of the files, so clients do not see what services write to %s", shown)
 			break
 		}
 	}

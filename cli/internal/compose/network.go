@@ -25,7 +25,7 @@ func (t *translator) networks(s *service) {
 	case "", "bridge", "default":
 	case "host":
 		t.warn(at, "Isonomia does not give a container the host's network. List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
-			"%s keeps a network of its own; the ports that it or its image expose are published", s.Name)
+			"%s keeps a network of its own despite network_mode: host; the ports that it or its image expose are published", s.Name)
 	default:
 		t.fail(at, "Remove network_mode: each container has its own network, and reaches other containers by their service names.", "network_mode cannot be %q", s.NetworkMode)
 	}
@@ -70,9 +70,9 @@ func (t *translator) aliases(s *service) (aliases []string) {
 			t.hosts[lower], aliases = s.Name, append(aliases, name)
 		case at == nil:
 		case owner != "":
-			t.warn(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the name %s leads to %s, not to %s", name, owner, s.Name)
+			t.warn(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the host name %s resolves to the service %s, not to %s", name, owner, s.Name)
 		default:
-			t.warn(at, "To reach the service, use the name "+s.name+".", "%s is reserved or no host name, and does not lead to the service", name)
+			t.warn(at, "To reach the service, use the name "+s.name+".", "%s is reserved or is not a valid host name, so it does not resolve to the service", name)
 		}
 	}
 	add(s.at, s.Name)
@@ -161,7 +161,7 @@ func (t *translator) publish(s *service, given types.ServicePortConfig, ports ma
 		t.fail(p.at, "Publish both entries for this container port on the same port number of the node.", "port %d of %s is published in two ways, with different port numbers on the node", target, s.Name)
 	}
 	if t.isInternal(s) {
-		t.warn(p.at, "To publish the port, add the service to a network that is not internal.", "other machines do not reach port %d: all networks of %s are internal", target, s.Name)
+		t.warn(p.at, "To publish the port, add the service to a network that is not internal.", "other machines cannot reach port %d, because all networks of %s are internal", target, s.Name)
 	} else {
 		p.public, p.endpoints = other.public || !host.IsLoopback(), append(other.endpoints, strings.TrimPrefix(address+"/"+protocol, "/"))
 		p.hasAddress = other.hasAddress || address != "" && !host.IsLoopback() && !host.IsUnspecified() || twice && other.public == host.IsLoopback()

@@ -195,7 +195,7 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		return err
 	}
 	if written := p.docs.text(p.docs.written(place{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
-		p.warn(place{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "a name keeps only ASCII letters, so the project is called %q", p.spec.Name)
+		p.warn(place{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "non-ASCII letters are removed from project names, so the project is called %q", p.spec.Name)
 	}
 	for _, profile := range profiles {
 		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {

@@ -218,7 +218,7 @@ func (t *translator) confinement(s *service) {
 	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
 	for _, name := range s.CapAdd {
 		if slices.Contains([]string{"SYS_MODULE", "SYS_TIME", "SYS_RAWIO", "SYS_BOOT"}, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
-			t.warn(s.at.in("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no rights on its machine", name)
+			t.warn(s.at.in("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no privileges on the machine that runs it", name)
 		}
 	}
 	noNewPrivileges := false
@@ -270,7 +270,7 @@ func (t *translator) reservations(s *service) {
 	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.limit(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
 	memoryAt := t.either(s, "mem_reservation", at.in("memory")[len(s.at):]...)
 	unlimited := func(at place) { // resources would become the limit
-		t.warn(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a reservation without a limit has no effect here")
+		t.warn(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a resource reservation without a limit has no effect here")
 	}
 	if reserved.MemoryBytes = cmp.Or(reserved.MemoryBytes, s.MemReservation); reserved.MemoryBytes > 0 && limit.MemoryBytes <= 0 {
 		unlimited(memoryAt)

@@ -15,7 +15,7 @@ func (t *translator) singleFile(s *service, m mount) {
 	_, private := t.readPrivate(m.at, m.Source)
 	switch {
 	case private && !m.ReadOnly:
-		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy brings its edits", shown)
+		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	case !private && t.isData(m.Source):
 		if t.takesEffect(m.at, "%s is mounted read-only", shown) {
 			t.warn(m.at, "If no service writes to this file, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster.", copiedOnce, shown)
@@ -23,7 +23,7 @@ func (t *translator) singleFile(s *service, m mount) {
 			return
 		}
 	case !m.ReadOnly:
-		t.warn(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy brings its edits", shown)
+		t.warn(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	}
 	t.files(m.at, m.Source, m.Target)
 }

@@ -147,7 +147,7 @@ func (t *translator) mounts(s *service) {
 	}
 	switch {
 	case len(own) > 0 && s.replicas:
-		t.warn(s.at, "To have this data moved and included in snapshots, mount a named volume at that path.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
+		t.warn(s.at, "To have this data moved and included in snapshots, mount a named volume at that path.", "the replicas of %s on a node share %s, which Isonomia neither moves to other nodes nor snapshots", s.Name, strings.Join(own, " and "))
 	case len(own) > 0 && !s.isJob:
 		t.block(s.at, "state", "", func() { t.policy(s.isServer(), s.extension) })
 	}
@@ -233,7 +233,7 @@ func (t *translator) projectMount(s *service, m mount) {
 	case missing && m.Bind != nil && !bool(m.Bind.CreateHostPath):
 		t.fail(m.at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 	case missing && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
-		t.warn(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and becomes an empty directory", shown)
+		t.warn(m.at, "If you meant to mount a file, create the file before you deploy.", "%s does not exist, and is mounted as an empty directory", shown)
 	}
 	for _, dir := range t.writable { // the outermost comes first
 		if subpath, inside := below(dir, m.Source); inside {
@@ -241,7 +241,7 @@ func (t *translator) projectMount(s *service, m mount) {
 			return
 		}
 		if _, inside := below(m.Source, dir); inside {
-			t.warn(m.at, "To see what services write, also mount the directory that they write to in this service.", "%s does not show what services write to %s", shown, t.relative(dir))
+			t.warn(m.at, "To see what services write, also mount the directory that they write to in this service.", "the read-only mount %s does not show what services write to %s", shown, t.relative(dir))
 		}
 	}
 	t.files(m.at, m.Source, m.Target)

@@ -132,7 +132,7 @@ func (t *translator) write(images map[string]image.Config) {
 // takesEffect reports whether the model gets something that the first translation left out. If not, it warns.
 func (t *translator) takesEffect(at place, format string, args ...any) bool {
 	if t.project.FirstTranslation {
-		t.warn(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release, "+format, args...)
+		t.warn(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
 	}
 	return !t.project.FirstTranslation
 }

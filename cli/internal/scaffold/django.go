@@ -45,7 +45,7 @@ func (p project) django(g *Guess, wsgi string) (install, finish []string) {
 		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this command with --database postgresql.")
 	}
 	if strings.Contains(settings, "MEDIA_ROOT") {
-		g.note("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/guides/VOLUMES.md.")
+		g.note("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/models/IMAGES.md.")
 	}
 	if strings.Contains(settings, "ManifestStaticFilesStorage") {
 		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + settingsModule}
