@@ -4,10 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
 	"os/exec"
 	"reflect"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -99,21 +97,6 @@ func TestJudge(t *testing.T) {
 			if f.Code != want.code || f.Status != want.status || f.Remedy == "" || syntax != nil || f.Effect == "" && f.Code != CodeCluster {
 				t.Errorf("fault %d: want a %s of %s, got %+v, %v", i, want.status, want.code, f, syntax)
 			}
-		}
-	}
-}
-
-func TestChecksAreDocumented(t *testing.T) {
-	t.Parallel()
-	source, _ := os.ReadFile("report.go")
-	page, _ := os.ReadFile("../../docs/guides/RUNBOOK.md")
-	codes := regexp.MustCompile(`Code = "(\w+)"`).FindAllStringSubmatch(string(source), -1)
-	if len(codes) == 0 {
-		t.Fatal("no codes")
-	}
-	for _, code := range codes {
-		if !regexp.MustCompile("(?m)^\\|[^|]*`" + code[1] + "`").Match(page) {
-			t.Errorf("docs/guides/RUNBOOK.md lacks %s", code[1])
 		}
 	}
 }

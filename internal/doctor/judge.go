@@ -72,28 +72,28 @@ func (j *judge) node(n Node) {
 		j.addf(CodeConfig, OK, "%s is valid", n.File)
 	}
 	if n.Owner != "" {
-		j.addf(CodeUser, Warning, "the node in %s belongs to %s", n.Dir, n.Owner).
-			advise("Its kernel features, disk, port and keeper were not checked.", "sudo -u "+shellword.Quote(n.Owner)+" isonomia doctor --data "+shellword.Quote(n.Dir))
+		j.addf(CodeUser, Warning, "the node in %s belongs to another user, %s", n.Dir, n.Owner).
+			advise("The node's kernel features, disk, port and keeper process were not checked.", "sudo -u "+shellword.Quote(n.Owner)+" isonomia doctor --data "+shellword.Quote(n.Dir))
 	}
 	switch {
 	case n.IdentityErr != nil:
 		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/guides/RUNBOOK.md`)
 	case n.Member:
-		j.addf(CodeIdentity, OK, "the node's key and its cluster file are in order")
+		j.addf(CodeIdentity, OK, "the node's key and its cluster.json file are valid")
 	}
 	j.port(n)
 	j.agent(n)
 	switch k := n.Keeper; {
 	case k.Err != nil:
-		j.addf(CodeKeeper, Failure, "the keeper does not answer: %v", k.Err).advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the keeper does not answer (the keeper process supervises this node's services): %v", k.Err).advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	case k.Runs:
-		j.addf(CodeKeeper, OK, "the keeper answers (pid %d)", k.PID)
+		j.addf(CodeKeeper, OK, "the keeper process answers (pid %d)", k.PID)
 	case j.Cluster.Err == nil && n.Owner == "":
-		j.addf(CodeKeeper, Failure, "the agent has no keeper").advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the agent has no keeper process to supervise this node's services").advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	}
 }
 
-const noServices = "No service can be started or stopped here."
+const noServices = "No service can be started or stopped on this node."
 
 func (j *judge) port(n Node) {
 	_, port, _ := net.SplitHostPort(n.Bind)
@@ -102,38 +102,38 @@ func (j *judge) port(n Node) {
 	case self >= 0 && j.Peers[self].PresentedID == j.Peers[self].ID:
 		j.addf(CodePort, OK, "the agent answers at %s", j.Peers[self].Address)
 	case self >= 0:
-		j.addf(CodePort, Warning, "the agent does not answer this machine at %s, which it advertises", j.Peers[self].Address).
-			advise("Unless a NAT has that address, other nodes cannot connect to it.", "ip -brief address  # compare with --advertise, and check the firewall")
+		j.addf(CodePort, Warning, "the agent does not answer this machine at %s, the address that the agent advertises to other nodes", j.Peers[self].Address).
+			advise("Other nodes cannot connect to this node, unless the advertised address belongs to a NAT router that forwards the port.", "ip -brief address  # compare with --advertise, and check the firewall")
 	case !n.PortTried:
 	case errors.Is(n.PortErr, syscall.EADDRINUSE):
-		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+shellword.Quote(":"+port)+"  # stop it, or choose another --bind")
+		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+shellword.Quote(":"+port)+"  # stop that program, or choose another --bind")
 	case n.PortErr != nil:
-		j.addf(CodePort, Failure, "%v", n.PortErr).advise(noStart, "ip -brief address  # give --bind one of these, and a port above 1023")
+		j.addf(CodePort, Failure, "%v", n.PortErr).advise(noStart, "ip -brief address  # give --bind one of the listed addresses, and a port above 1023")
 	default:
 		j.addf(CodePort, OK, "UDP %s is free", n.Bind)
 	}
 }
 
 func (j *judge) agent(n Node) {
-	const unmanaged = "This node takes no part in the cluster, and nothing here is repaired."
+	const unmanaged = "This node does not take part in the cluster, and Isonomia does not repair the services on this node."
 	command := "isonomia agent --data " + shellword.Quote(n.Dir)
 	if n.File != "" {
 		command += " --config " + shellword.Quote(n.File)
 	}
-	start, restart := command+"  # add its usual flags", "pgrep -af "+shellword.Quote("isonomia agent")+"  # stop it, and start it again"
+	start, restart := command+"  # add the flags that you normally start the agent with", "pgrep -af "+shellword.Quote("isonomia agent")+"  # stop the listed agent process, and start the agent again"
 	if n.Unit {
 		start, restart = "sudo systemctl start isonomia", "sudo systemctl restart isonomia"
 	}
 	switch v, err := j.Cluster.Version, j.Cluster.Err; {
 	case err == nil && v.Version != j.Version:
-		j.addf(CodeAgent, Warning, "the agent of %s runs version %s, and this program is %s", v.Node, v.Version, j.Version).
+		j.addf(CodeAgent, Warning, "the agent of %s runs version %s, but this isonomia command is version %s", v.Node, v.Version, j.Version).
 			advise("An upgrade takes effect when the agent restarts.", restart)
 	case err == nil:
 		j.addf(CodeAgent, OK, "the agent of %s answers, version %s", v.Node, v.Version)
 	case n.Owner != "" && !n.Agent.Runs:
-		j.addf(CodeAgent, Note, "not checked: %v", err)
+		j.addf(CodeAgent, Note, "the agent was not checked: %v", err)
 	case n.Agent.Runs && !n.Member && n.Owner == "":
-		j.addf(CodeAgent, Failure, "the agent runs, but has not joined a cluster").advise(unmanaged, "isonomia token list  # on a member, if the peers are in order")
+		j.addf(CodeAgent, Failure, "the agent runs, but has not joined a cluster").advise(unmanaged, "isonomia token list  # if the network checks pass, run this on a cluster member to check the join token")
 	case n.Agent.Runs:
 		j.addf(CodeAgent, Failure, "the agent runs, but does not answer").advise(unmanaged, restart)
 	case n.Left:
@@ -141,21 +141,21 @@ func (j *judge) agent(n Node) {
 	case n.Member:
 		j.addf(CodeAgent, Warning, "the agent does not run").advise(unmanaged, start)
 	case len(j.Peers) == 0:
-		j.addf(CodeAgent, Note, "there is no node in %s; --peer HOST checks the way to a cluster", n.Dir)
+		j.addf(CodeAgent, Note, "there is no node in %s; use --peer HOST to check the network connection to a cluster", n.Dir)
 	default:
 		j.addf(CodeAgent, Note, "there is no node in %s", n.Dir)
 	}
 }
 
 func (j *judge) login(l Login) {
-	const effect = "No command reaches the cluster from here."
+	const effect = "Commands on this computer cannot reach the cluster."
 	switch err := cmp.Or(l.Err, j.Cluster.Err); {
 	case err == nil:
 		j.addf(CodeLogin, OK, "%s is logged in as %s; %s answers, version %s", l.Name, l.Role, j.Cluster.Version.Node, j.Cluster.Version.Version)
 	case l.Err == nil && !slices.ContainsFunc(j.Peers, func(p Peer) bool { return p.PresentedID != "" }):
-		j.addf(CodeLogin, Failure, "no manager can be reached").advise(effect, "isonomia members  # on a node: have the addresses changed?")
+		j.addf(CodeLogin, Failure, "no manager can be reached at the addresses that this login has stored").advise(effect, "isonomia members  # run this on a node, to see whether the managers' addresses have changed")
 	default:
-		j.addf(CodeLogin, Failure, "%v", err).advise(effect, "isonomia people invite "+shellword.Quote(cmp.Or(l.Name, "NAME"))+"  # by an admin; then log in again")
+		j.addf(CodeLogin, Failure, "%v", err).advise(effect, "isonomia people invite "+shellword.Quote(cmp.Or(l.Name, "NAME"))+"  # ask an admin to run this, and then log in again")
 	}
 }
 
@@ -163,7 +163,7 @@ func (j *judge) cluster(c Cluster) {
 	switch {
 	case c.Err != nil:
 	case c.QueryErr != nil:
-		j.addf(CodeCluster, Warning, "the node does not list the cluster's problems: %v", c.QueryErr).advise("They were not checked.", "isonomia status --stale")
+		j.addf(CodeCluster, Warning, "the node does not list the cluster's problems: %v", c.QueryErr).advise("The cluster's problems were not checked.", "isonomia status --stale")
 	case len(c.Overview.Problems) == 0:
 		j.addf(CodeCluster, OK, "the cluster has no problems")
 	}

@@ -30,23 +30,23 @@ var features = []struct {
 	has, lacks, effect string
 	remedy, forUsers   string // the second, if any, without root
 }{
-	{CodePidfd, "pidfds work", "pidfds do not work", "The keeper relays all connections, and may not be able to signal stray processes.",
+	{CodePidfd, "pidfds work", "pidfds do not work", "The keeper process, which supervises services, must relay all connections, and may be unable to stop leftover processes.",
 		"uname -r  # needs Linux 5.6; a container needs CAP_SYS_PTRACE", ""},
-	{CodeNamespaces, "network and process namespaces work", "no namespaces can be made", "Drills do not run here, and builds are not isolated.",
-		"sysctl user  # no limit may be 0; a container needs CAP_SYS_ADMIN", asRoot},
-	{CodeMounts, "services get a private /tmp", "nothing can be mounted", "Services share /tmp, and container images do not run here.",
+	{CodeNamespaces, "network and process namespaces work", "no namespaces can be created", "Restore drills do not run on this machine, and builds are not isolated.",
+		"sysctl user  # none of the listed namespace limits may be 0; a container needs CAP_SYS_ADMIN", asRoot},
+	{CodeMounts, "services get a private /tmp", "file systems cannot be mounted for services", "Services share /tmp, and container images do not run on this machine.",
 		"sysctl user.max_mnt_namespaces  # must not be 0; a container needs CAP_SYS_ADMIN", ""},
-	{CodeOverlay, "container images can be mounted", "no overlay can be mounted", "Container images do not run here.",
+	{CodeOverlay, "container images can be mounted", "no overlay file system can be mounted", "Container images do not run on this machine.",
 		"sudo modprobe overlay  # and keep --data on ext4, xfs or btrfs", ""},
-	{CodeBPF, "the kernel can steer connections", "BPF does not load", "The keeper relays connections: that is slower, and services do not see their clients' addresses.",
+	{CodeBPF, "the kernel can route connections to services with BPF", "BPF programs cannot be loaded", "The keeper process relays connections instead of the kernel. Relaying is slower, and services do not see their clients' addresses.",
 		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
 	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",
-		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; without one, boot with systemd.unified_cgroup_hierarchy=1", delegated},
+		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; if there is no cgroup2 mount, boot with systemd.unified_cgroup_hierarchy=1", delegated},
 	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
 		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
-	{CodeClosedPorts, "services have names, and ports can be closed", "ports cannot be closed", "Other machines reach every port here. Its services cannot use names, and their connections are not encrypted.",
+	{CodeClosedPorts, "services can reach each other by name, and ports can be closed to outside machines", "ports cannot be closed to machines outside the cluster", "Other machines can reach every service port on this node. The node's services cannot reach other services by name, and their connections are not encrypted.",
 		"uname -r  # needs Linux 5.14 and cgroup v2; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN", asRoot},
-	{CodeSecrets, "secrets can be kept in memory", "neither /run nor /dev/shm is a writable tmpfs", "Services with secrets do not start here.",
+	{CodeSecrets, "secrets can be kept in memory", "neither /run nor /dev/shm is a writable tmpfs", "Services with secrets do not start on this machine.",
 		"sudo mount -t tmpfs tmpfs /dev/shm", ""},
 }
 
@@ -55,9 +55,9 @@ var ErrRefused = errors.New("refused")
 
 func (j *judge) machine(m Machine) {
 	if m.Root {
-		j.addf(CodeUser, OK, "root: each service gets a user of its own")
+		j.addf(CodeUser, OK, "running as root, so each service gets its own user")
 	} else {
-		j.addf(CodeUser, Warning, "not root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", asRoot)
+		j.addf(CodeUser, Warning, "not running as root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", asRoot)
 	}
 	for _, f := range features {
 		if !m.Root && f.forUsers != "" {
@@ -81,7 +81,7 @@ func (j *judge) machine(m Machine) {
 	case m.ClockSynchronised:
 		j.addf(CodeClock, OK, "the clock is synchronised")
 	default:
-		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As it drifts, schedules shift and merged logs mislead.", syncClock)
+		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As the clock drifts, scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", syncClock)
 	}
 }
 
@@ -89,7 +89,7 @@ func (j *judge) machine(m Machine) {
 func (j *judge) mirror(m Machine) {
 	switch err, tried := m.Features[CodeMirror]; {
 	case err != nil:
-		j.addf(CodeMirror, Note, "this machine cannot have a mirror: %v", err)
+		j.addf(CodeMirror, Note, "this machine cannot have a mirror (a disk that DRBD replicates to another node): %v", err)
 	case tried:
 		j.addf(CodeMirror, OK, "DRBD loads, so volumes can be mirrored")
 	}
@@ -99,12 +99,12 @@ func (j *judge) containers(c *Containers) {
 	switch {
 	case c == nil:
 	case c.Err == nil:
-		j.addf(CodeContainers, OK, "a container has run with %s", c.Runtime)
+		j.addf(CodeContainers, OK, "a test container ran successfully with %s", c.Runtime)
 	case c.Runtime != "":
 		j.addf(CodeContainers, Note, "containers run with %s, because %v", c.Runtime, c.Err)
 	default:
-		j.addf(CodeContainers, Warning, "no containers can be made: %v", c.Err).
-			advise(`Compose files and services with isolation = "container" do not run here.`, c.remedy())
+		j.addf(CodeContainers, Warning, "no containers can be created: %v", c.Err).
+			advise(`Compose files and services with isolation = "container" do not run on this machine.`, c.remedy())
 	}
 }
 
@@ -113,9 +113,9 @@ func (c *Containers) remedy() string {
 	case c.LacksRuntime:
 		return "sudo apt-get install runc  # or: sudo dnf install crun"
 	case c.RuntimeFails:
-		return "type -a runc crun  # mend the program, or install the other; no mount may cover a part of /proc or /sys"
+		return "type -a runc crun  # repair the installed container runtime, or install the other one; no mount may cover a part of /proc or /sys"
 	}
-	return "uname -r; df -hT; findmnt -t cgroup2  # needs room in /run, --data on ext4, xfs or btrfs, and a cgroup v2 that is rw"
+	return "uname -r; df -hT; findmnt -t cgroup2  # containers need free space in /run, --data on ext4, xfs or btrfs, and a cgroup v2 that is rw"
 }
 
 // controllerRemedy tells root how to get the controllers that limit those resources.
@@ -134,25 +134,25 @@ func (j *judge) limits(m Machine) {
 		if m.Root {
 			remedy = controllerRemedy(m.UnlimitedResources)
 		}
-		j.addf(CodeLimits, Warning, "no cgroup controller limits %s", strings.Join(m.UnlimitedResources, ", ")).
-			advise("Containers run without these limits. Other services get at most a limit for each process.", remedy)
+		j.addf(CodeLimits, Warning, "no cgroup controller is available to limit %s", strings.Join(m.UnlimitedResources, ", ")).
+			advise("Containers run without limits on these resources. Other services can be limited only per process, if at all.", remedy)
 	}
 	if m.OpenFiles < fewOpenFiles {
-		j.addf(CodeOpenFiles, Warning, "only %d files may be open", m.OpenFiles).
-			advise("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a unit: LimitNOFILE")
+		j.addf(CodeOpenFiles, Warning, "a process may have only %d open files", m.OpenFiles).
+			advise("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a systemd unit, set LimitNOFILE")
 	} else {
-		j.addf(CodeOpenFiles, OK, "%d files may be open", m.OpenFiles)
+		j.addf(CodeOpenFiles, OK, "a process may have %d open files", m.OpenFiles)
 	}
 	if size := words.ByteSize(int64(m.UDPBuffer)); m.UDPBuffer < WantedUDPBuffer {
 		j.addf(CodeUDPBuffers, Warning, "UDP buffers hold only %s", size).
-			advise("Packages and snapshots travel slowly on fast networks.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
+			advise("Transfers of packages and snapshots between nodes cannot use the full speed of a fast network.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
 	} else {
 		j.addf(CodeUDPBuffers, OK, "UDP buffers hold %s", size)
 	}
 }
 
 func (j *judge) disk(d Disk) {
-	const noWrites = "The node cannot store anything, and takes no services."
+	const noWrites = "The node cannot store anything, and accepts no services."
 	dir := j.Node.Dir
 	if d.Stalls {
 		j.addf(CodeDataWrite, Failure, "the disk of %s has not answered within %v", dir, Timeout).advise(noWrites, "sudo dmesg --level=err,warn | tail")
@@ -171,7 +171,7 @@ func (j *judge) disk(d Disk) {
 		j.fileSystem(d, mount)
 	}
 	for _, closed := range d.Closed {
-		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may not reach their packages and their state.", "sudo chmod o+x "+shellword.Quote(closed))
+		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may be unable to access their program files and their data.", "sudo chmod o+x "+shellword.Quote(closed))
 	}
 }
 
@@ -191,34 +191,34 @@ func (j *judge) room(code Code, total, free, reserve int64, amount, remedy strin
 	switch {
 	case total <= 0: // the file system sets no limit
 	case free < max(reserve, 1):
-		j.addf(code, Failure, "only %s are free", amount).advise("The node takes no new services, packages or snapshots.", remedy)
+		j.addf(code, Failure, "only %s are free", amount).advise("The node accepts no new services, packages or snapshots.", remedy)
 	case free < littleSpace*reserve:
-		j.addf(code, Warning, "only %s are free", amount).advise("Soon the node will take nothing new.", remedy)
+		j.addf(code, Warning, "only %s are free", amount).advise("If the disk fills further, the node will stop accepting new services, packages and snapshots.", remedy)
 	default:
 		j.addf(code, OK, "%s are free", amount)
 	}
 }
 
 func (j *judge) fileSystem(d Disk, mount string) {
-	const otherDisk = "df -h -t ext4 -t xfs -t btrfs  # put --data on one of these"
+	const otherDisk = "df -h -t ext4 -t xfs -t btrfs  # put --data on one of the listed file systems"
 	if d.ExecErr != nil {
-		j.addf(CodeDataExec, Failure, "programs cannot be run from there: %v", withoutPath(d.ExecErr)).advise("Services with a package do not start.", "sudo mount -o remount,exec "+mount)
+		j.addf(CodeDataExec, Failure, "programs cannot be run from the data directory: %v", withoutPath(d.ExecErr)).advise("Services whose programs are stored in the data directory do not start.", "sudo mount -o remount,exec "+mount)
 	} else {
-		j.addf(CodeDataExec, OK, "programs can be run from there")
+		j.addf(CodeDataExec, OK, "programs can be run from the data directory")
 	}
 	if d.ExchangeErr != nil {
-		j.addf(CodeDataExchange, Failure, "directories cannot be exchanged atomically: %v", d.ExchangeErr).advise("State cannot be restored here.", otherDisk)
+		j.addf(CodeDataExchange, Failure, "directories cannot be exchanged atomically: %v", d.ExchangeErr).advise("The data of services cannot be restored from snapshots on this node.", otherDisk)
 	} else {
 		j.addf(CodeDataExchange, OK, "directories can be exchanged atomically")
 	}
-	const busyDisk = "vmstat 1 5  # if the disk is not busy, put --data on a faster one"
+	const busyDisk = "vmstat 1 5  # if the disk is not busy, put --data on a faster disk"
 	switch took := "fsync takes " + rounded(d.Sync); {
 	case d.InMemory:
 		j.addf(CodeDataSync, Warning, "the data directory is in memory").advise("A reboot loses the node's identity and the data of its services.", otherDisk)
 	case d.Sync >= stalledSync:
-		j.addf(CodeDataSync, Failure, "%s", took).advise("This node cannot stay the leader, and holds up changes.", busyDisk)
+		j.addf(CodeDataSync, Failure, "%s", took).advise("This node cannot remain the cluster's leader, and delays changes to the cluster.", busyDisk)
 	case d.Sync >= slowSync:
-		j.addf(CodeDataSync, Warning, "%s", took).advise("Deployments and elections are slow.", busyDisk)
+		j.addf(CodeDataSync, Warning, "%s", took).advise("Deployments and leader elections are slow.", busyDisk)
 	default:
 		j.addf(CodeDataSync, OK, "%s", took)
 	}

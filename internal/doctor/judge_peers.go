@@ -32,38 +32,38 @@ func (j *judge) peer(p Peer) {
 func (j *judge) ifUnreachable(p Peer) (status Status, effect string) {
 	switch {
 	case j.Login != nil && j.Cluster.Err == nil && p.ID != "":
-		return Warning, "Commands depend on the other managers."
+		return Warning, "Commands from this computer work only while another manager node is reachable."
 	case p.Status == "away" || p.Status == "off":
-		return Warning, "It was stopped, and takes no services until it is back."
+		return Warning, "That node was stopped, and accepts no services until it is online again."
 	case p.Via != "":
-		return Warning, "The agent's traffic with it depends on " + p.Via + ", which relays it."
+		return Warning, "The agent reaches that node only through " + p.Via + ", which relays the traffic."
 	case p.Status == "alive":
-		return Warning, "The agent still counts it as alive, but may be unable to connect to it again."
+		return Warning, "The agent still treats that node as alive, but may be unable to open a new connection to the node."
 	}
 	return Failure, "This machine cannot connect to that node."
 }
 
 // peerUDP reports whether a node answers.
 func (j *judge) peerUDP(p Peer) bool {
-	const compare = "isonomia members  # on a member: compare the addresses"
+	const compare = "isonomia members  # run this on a cluster member, and compare the addresses"
 	status, effect := j.ifUnreachable(p)
 	host, _, _ := net.SplitHostPort(p.Address)
 	switch {
 	case p.NoNode:
-		j.addf(CodePeerIdentity, status, "the program at %s is not a node", p.Address).advise(effect, compare)
+		j.addf(CodePeerIdentity, status, "the program at %s is not an Isonomia node", p.Address).advise(effect, compare)
 	case p.Err != nil:
 		j.addf(CodePeerUDP, status, "%v", p.Err).advise(effect, j.reachRemedy(p))
 	case p.ID != "" && p.PresentedID != "" && p.PresentedID != p.ID:
-		j.addf(CodePeerIdentity, status, "another node answers at %s", p.Address).advise(effect, compare)
+		j.addf(CodePeerIdentity, status, "another node answers at %s, not the node that the cluster expects at that address", p.Address).advise(effect, compare)
 	case p.PortBlocked:
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
-		j.addf(CodePeerUDP, Failure, "its packets reach this machine, but not at %s", j.Node.Bind).
-			advise("The agent will not hear that node.", j.openPort(own)+" here; also check --bind")
+		j.addf(CodePeerUDP, Failure, "the other node's packets reach this machine, but not the agent's port at %s", j.Node.Bind).
+			advise("The agent will not receive packets from that node.", j.openPort(own)+" on this machine; also check --bind")
 	case p.Via != "":
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
-		j.addf(CodePeerUDP, Warning, "%s answers this machine, but not the agent's port", p.Address).advise(effect, j.openPort(own)+" here")
+		j.addf(CodePeerUDP, Warning, "%s answers this machine, but its packets do not reach the agent's port", p.Address).advise(effect, j.openPort(own)+" on this machine")
 	case p.RTT > slowRoundTrip:
-		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may take each other for failed.", "tracepath -n "+shellword.Quote(host))
+		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may wrongly conclude that another node has failed.", "tracepath -n "+shellword.Quote(host))
 	case p.RTT == 0:
 		j.addf(CodePeerUDP, OK, "%s answers small packets", p.Address)
 	default:
@@ -84,7 +84,7 @@ func (j *judge) reachRemedy(p Peer) string {
 	case errors.Is(p.Err, syscall.ENETUNREACH), errors.Is(p.Err, syscall.EHOSTUNREACH):
 		return "ip route get " + shellword.Quote(host) + "  # and check that the machine is on"
 	}
-	return j.openPort(port) + " on both machines and between them, if that one is on"
+	return j.openPort(port) + " on both machines and in any firewall between them; also check that the other machine is on"
 }
 
 // openPort returns a command that ends in a comment, to which the caller adds where to run it.
@@ -108,9 +108,9 @@ func (j *judge) peerMTU(p Peer) {
 	case p.MTU < p.DirectMTU:
 		j.addf(CodePeerMTU, status, "the MTU is too small: packets of %d bytes arrive, but nodes send %d", p.MTU, p.DirectMTU).advise(effect, remedy)
 	case p.PresentedID == "":
-		j.addf(CodePeerMTU, status, "the MTU of the way back is too small: packets of %d bytes arrive there, but not here", p.DirectMTU).advise(effect, remedy)
+		j.addf(CodePeerMTU, status, "the MTU of the return path is too small: packets of %d bytes reach the other node, but not this machine", p.DirectMTU).advise(effect, remedy)
 	case p.MTU < p.RelayMTU && j.Login == nil:
-		j.addf(CodePeerMTU, Warning, "packets of %d bytes arrive, but relayed ones have %d", p.MTU, p.RelayMTU).advise("The two nodes cannot relay for each other.", remedy)
+		j.addf(CodePeerMTU, Warning, "packets of %d bytes arrive, but packets that are relayed for another node have %d bytes", p.MTU, p.RelayMTU).advise("The two nodes cannot relay traffic for each other.", remedy)
 	default:
 		j.addf(CodePeerMTU, OK, "the MTU is at least %d", p.MTU)
 	}
@@ -120,7 +120,7 @@ func (j *judge) peerClock(p Peer) {
 	const remedy, refused = syncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
 	if p.ClockOffset == nil { // a stranger sees only the certificate
 		if p.PresentedID != "" && (j.Time.Before(p.ValidFrom) || j.Time.After(p.ValidUntil)) {
-			j.addf(CodePeerClock, Failure, "its certificate is valid from %s to %s, and this clock shows %s",
+			j.addf(CodePeerClock, Failure, "the other node's certificate is valid from %s to %s, but this machine's clock shows %s",
 				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).advise(refused, remedy)
 		}
 		return
@@ -129,11 +129,11 @@ func (j *judge) peerClock(p Peer) {
 	if *p.ClockOffset < 0 {
 		side = "behind"
 	}
-	switch text := "its clock is " + rounded(offset) + " " + side; {
+	switch text := "the other node's clock is " + rounded(offset) + " " + side; {
 	case offset >= certificateLag:
 		j.addf(CodePeerClock, Failure, "%s", text).advise(refused, remedy)
 	case offset > maxClockOffset:
-		j.addf(CodePeerClock, Warning, "%s", text).advise("Schedules shift, and merged logs mislead.", remedy)
+		j.addf(CodePeerClock, Warning, "%s", text).advise("Scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedy)
 	default:
 		j.addf(CodePeerClock, OK, "%s", text)
 	}

@@ -6,50 +6,6 @@ package doctor
 
 import "time"
 
-// Code names a check. Programs rely on codes: never rename or reuse one.
-type Code string
-
-// docs/guides/RUNBOOK.md says what each check tries.
-const (
-	CodeUser        Code = "user"
-	CodePidfd       Code = "pidfd"
-	CodeNamespaces  Code = "namespaces"
-	CodeMounts      Code = "mounts"
-	CodeContainers  Code = "containers"
-	CodeOverlay     Code = "overlay"
-	CodeBPF         Code = "bpf"
-	CodeCgroups     Code = "cgroups"
-	CodeLimits      Code = "limits"
-	CodePortMap     Code = "port_mapping"
-	CodeClosedPorts Code = "closed_ports"
-	CodeMirror      Code = "mirror"
-	CodeSecrets     Code = "secrets_dir"
-	CodeOpenFiles   Code = "open_files"
-	CodeUDPBuffers  Code = "udp_buffers"
-	CodeClock       Code = "clock"
-
-	CodeDataWrite    Code = "data_write"
-	CodeDataSpace    Code = "data_space"
-	CodeDataInodes   Code = "data_inodes"
-	CodeDataExec     Code = "data_exec"
-	CodeDataExchange Code = "data_exchange"
-	CodeDataSync     Code = "data_sync"
-	CodeDataAccess   Code = "data_access"
-
-	CodeConfig   Code = "config"
-	CodeIdentity Code = "identity"
-	CodePort     Code = "port"
-	CodeAgent    Code = "agent"
-	CodeKeeper   Code = "keeper"
-	CodeLogin    Code = "login"
-	CodeCluster  Code = "cluster"
-
-	CodePeerUDP      Code = "peer_udp"
-	CodePeerMTU      Code = "peer_mtu"
-	CodePeerIdentity Code = "peer_identity"
-	CodePeerClock    Code = "peer_clock"
-)
-
 // Status is the result of a check.
 type Status string
 

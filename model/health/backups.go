@@ -16,12 +16,12 @@ func (e *examination) checkRemote(r state.Remote) {
 		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: HarmlessHint(e.s, r, hint), Message: fmt.Sprintf(format, args...)})
 	}
 	if r.Damage.Cause == state.CauseLifecycle {
-		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "remote %s will lose backups: %s", r.Name, r.Damage.Message)
+		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "backup remote %s will lose backups: %s", r.Name, r.Damage.Message)
 	} else if r.Damage.Cause != "" {
-		add(RemoteDamaged, r.Damage.Since, RemoteHint(r, r.Damage.Cause), "remote %s is damaged: %s", r.Name, r.Damage.Message)
+		add(RemoteDamaged, r.Damage.Since, RemoteHint(r, r.Damage.Cause), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
 	}
 	if r.LoginCA != "" && r.LoginCA != plan.Managers(e.s.Cluster) {
-		add(RemoteLoginExposed, time.Time{}, RemoteHint(r, state.CauseLogin), "a removed manager knows the login of remote %s: replace it at the provider, and here", r.Name)
+		add(RemoteLoginExposed, time.Time{}, RemoteHint(r, state.CauseLogin), "a manager node that was removed from the cluster still knows the login of remote %s: replace the login at your storage provider, and then give Isonomia the new login", r.Name)
 	}
 	if !r.Writable() {
 		if r.ReadOnly != state.ReadOnlyChosen {
@@ -42,9 +42,9 @@ func (e *examination) checkRemote(r state.Remote) {
 
 // WhyReadOnly says that a remote gets no backups, and why.
 func WhyReadOnly(r state.Remote) string {
-	return withReason("remote "+r.Name+" is read-only, and gets no backups", map[state.ReadOnlyReason]string{
-		state.ReadOnlyRecovered: "this cluster was recovered from a backup, and its original may still write there",
-		state.ReadOnlyTakenOver: "another cluster has taken it over",
+	return withReason("backup remote "+r.Name+" is read-only, and gets no backups", map[state.ReadOnlyReason]string{
+		state.ReadOnlyRecovered: "this cluster was recovered from a backup, and the original cluster may still be writing to the remote",
+		state.ReadOnlyTakenOver: "another cluster has taken it over and now writes its own backups to the remote",
 	}[r.ReadOnly])
 }
 
@@ -104,9 +104,9 @@ func (e *examination) checkOffsite(r *state.Instance) {
 	for name, remote := range e.s.Remotes.All() {
 		have, bad := plan.UsableCopy(e.s, name, r.CustodyKey())
 		if limit, ok := e.offsiteLimit(r, remote, have); ok && remote.Writable() && e.seen.Now.After(limit) {
-			message := fmt.Sprintf("remote %s has no copy of %s%s", name, r.Service, newerThan(have.Taken))
+			message := fmt.Sprintf("backup remote %s has no copy of %s%s", name, r.Service, newerThan(have.Taken))
 			if bad != 0 {
-				message += fmt.Sprintf(" but snapshot %d, which cannot be restored", bad)
+				message += fmt.Sprintf(" except for snapshot %d, which cannot be restored", bad)
 			}
 			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // that may name other systems' services
 				message = withReason(message, f.Message)

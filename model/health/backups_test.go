@@ -25,8 +25,8 @@ func TestBackupProblems(t *testing.T) {
 		says   string
 	}{
 		"a little late":     {policy: hourly, after: 2 * time.Hour},
-		"old, in silence":   {policy: hourly, after: 3 * time.Hour, want: BackupTooOld, says: "warning remote far has no copy of db newer than"},
-		"neglected":         {policy: hourly, after: 26*time.Hour + 30*time.Minute, want: BackupTooOld, says: "critical remote far has no copy"},
+		"old, in silence":   {policy: hourly, after: 3 * time.Hour, want: BackupTooOld, says: "warning backup remote far has no copy of db newer than"},
+		"neglected":         {policy: hourly, after: 26*time.Hour + 30*time.Minute, want: BackupTooOld, says: "critical backup remote far has no copy"},
 		"daily":             {after: 26 * time.Hour},
 		"opted out":         {policy: hourly + "\noffsite = false", after: 3 * time.Hour},
 		"no backup at all":  {policy: "offsite = false", after: 28 * time.Hour, want: BackupTooOld, says: "no backup newer than"},

@@ -126,7 +126,7 @@ func TestWaitingServiceSaysWhatTheNodesLack(t *testing.T) {
 	s := newScene(t, modeltest.Service("web", "")+modeltest.Pin(`web = ["n3"]`))
 	s.Drain("n3", true)
 	s.repair()
-	if p := s.problems()[0]; !strings.Contains(p.Message, "not on n3: it is drained") || !s.seen.Systems["default"].DependsOnNodes() {
+	if p := s.problems()[0]; !strings.Contains(p.Message, "not on n3: the node is drained") || !s.seen.Systems["default"].DependsOnNodes() {
 		t.Error(p.Message)
 	}
 }

@@ -26,7 +26,7 @@ func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certif
 	switch {
 	case c.Failure.Count == 0:
 	case c.Issued.Chain == "" && e.s.Systems.At(need.System).PlainAccess(need.Host) != "":
-		addf(CertificateMissing, c.Failure.Since, "%s has no certificate, and stays on plain HTTP: %s", c.Host, c.Failure.Reason)
+		addf(CertificateMissing, c.Failure.Since, "%s has no certificate, and is still served over plain HTTP: %s", c.Host, c.Failure.Reason)
 	case c.Issued.Chain == "":
 		addf(CertificateMissing, c.Failure.Since, "%s has no certificate: %s", c.Host, c.Failure.Reason)
 	default:
@@ -37,7 +37,7 @@ func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certif
 	case e.seen.Now.After(end):
 		addf(CertificateExpired, end, "the certificate of %s expired at %s", c.Host, end.UTC().Format(time.RFC3339))
 	case e.seen.Now.Before(c.Issued.NotBefore.Add(-time.Hour)):
-		addf(CertificateExpired, time.Time{}, "the certificate of %s is not valid before %s: a clock is or was wrong", c.Host, c.Issued.NotBefore.UTC().Format(time.RFC3339))
+		addf(CertificateExpired, time.Time{}, "the certificate of %s is not valid before %s: a clock is wrong now, or was wrong when the certificate was issued", c.Host, c.Issued.NotBefore.UTC().Format(time.RFC3339))
 	case nearExpiry(c.Issued.NotBefore, end, e.seen.Now):
 		addf(CertificateExpiring, time.Time{}, "the certificate of %s is not valid after %s", c.Host, end.UTC().Format(time.RFC3339))
 	}
@@ -58,8 +58,8 @@ func CertificateHint(need plan.CertificateNeed) string {
 func DNSAdvice(s *state.State, need plan.CertificateNeed) string {
 	for _, n := range s.Nodes.All() {
 		if need.Ingress.ServedBy(n) && n.Takes() {
-			return fmt.Sprintf("it must lead to port 80 of a node that serves it, such as %s (%s)", n.Name, n.Host)
+			return fmt.Sprintf("the host name must lead to port 80 of a node that serves the host, such as %s (%s)", n.Name, n.Host)
 		}
 	}
-	return "no node that serves it is up"
+	return "none of the nodes that serve this host is up"
 }

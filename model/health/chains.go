@@ -17,7 +17,7 @@ func (e *examination) archiveProblem(r state.Instance) Problem {
 		return Problem{}
 	}
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
-		return Problem{Code: ArchiveStuck, Message: withReason("the archive of "+r.Service+" is stuck", why), Hint: "isonomia snapshot " + r.Service}
+		return Problem{Code: ArchiveStuck, Message: withReason("the archive of "+r.Service+" is stuck, so its write-ahead log (WAL) is not being saved", why), Hint: "isonomia snapshot " + r.Service}
 	}
 	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
 	a := snap.Archive
@@ -27,7 +27,7 @@ func (e *examination) archiveProblem(r state.Instance) Problem {
 	}
 	message := fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))
 	if isBridged {
-		message += " until " + e.s.NodeName(earlier.Node) + " is back"
+		message += " until " + e.s.NodeName(earlier.Node) + " is online again"
 	}
 	return Problem{Code: ArchiveGap, Since: a.From, Hint: "isonomia snapshots " + r.Service, Message: message}
 }

@@ -35,7 +35,7 @@ func (c Consumer) label() string {
 	case c.Work == OwnWork:
 		name = "Isonomia itself"
 	case c.Work == ForeignWork:
-		name = "what runs outside Isonomia"
+		name = "software that runs outside Isonomia"
 	case c.Service == "":
 		name = "a " + string(c.Work)
 	case c.Work != ServiceWork:
@@ -59,7 +59,7 @@ func (p Pressure) describeUse(c Consumer, r Resource) string {
 		return fmt.Sprintf("%.2f of %.3g cores", c.CPU, p.Cores)
 	case Disk:
 	}
-	return diskSize(int64(c.Disk)) + " a second"
+	return diskSize(int64(c.Disk)) + " per second"
 }
 
 const (

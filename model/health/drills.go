@@ -19,11 +19,11 @@ func (e *examination) checkDrills(r state.InstanceSpec) {
 	}
 	from := func(remote string, code Code, since time.Time, what, reason string) {
 		add(Problem{Code: code, Subject: remote, Since: since, Hint: "isonomia drill " + r.Service + " --remote " + remote,
-			Message: withReason(fmt.Sprintf("the drill of %s from remote %s %s", r.Service, remote, what), reason)})
+			Message: withReason(fmt.Sprintf("the restore drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
 	isWatched := every > 0 || !record.Incidental // nobody has asked about the size of a cache
 	if shrink := plan.Shrink(record); shrink != "" && isWatched {
-		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" have shrunk", shrink) + e.lastGoodBackup(record) + "; if the loss is wanted, accept it",
+		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" has shrunk between restore drills", shrink) + e.lastGoodBackup(record) + "; if the data was deleted on purpose, accept the smaller size",
 			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
 	}
 	for name, at := range record.Remotes {
@@ -33,7 +33,7 @@ func (e *examination) checkDrills(r state.InstanceSpec) {
 	}
 	scheduled := plan.ScheduledDrills(e.s, r, e.seen.Now)
 	if every > 0 && len(scheduled) == 0 {
-		add(Problem{Code: DrillUntried, Message: "the drill of " + r.Service + " could not be tried: no remote gets its backups", Hint: "isonomia backup status"})
+		add(Problem{Code: DrillUntried, Message: "the restore drill of " + r.Service + " could not be tried: the service is not backed up to any remote", Hint: "isonomia backup status"})
 	}
 	for _, d := range scheduled {
 		last := record.Remotes[d.Remote].Last
@@ -50,7 +50,7 @@ func (e *examination) lastGoodBackup(record state.Drills) string {
 	last, ok := record.LastPassed()
 	for name := range e.s.Remotes.All() {
 		if ok && record.Remotes[name].Passed == last {
-			return fmt.Sprintf("; restore --remote %s --from-backup %s brings back the last that passed", name, last.Backup)
+			return fmt.Sprintf("; restore --remote %s --from-backup %s restores the last backup that passed a drill", name, last.Backup)
 		}
 	}
 	return ""
@@ -58,11 +58,11 @@ func (e *examination) lastGoodBackup(record state.Drills) string {
 
 func (e *examination) whyNotDrilled(d plan.ScheduledDrill) string {
 	if !d.HasCopy(e.s) {
-		return "the remote has no copy yet"
+		return "the remote has no backup of the service yet"
 	}
 	for _, other := range e.s.Drills.All() {
 		if other.Begun.Attempts > 0 {
-			return "a drill has been running since " + other.Begun.At.Format(time.RFC3339)
+			return "a restore drill has been running since " + other.Begun.At.Format(time.RFC3339)
 		}
 	}
 	return ""

@@ -20,8 +20,8 @@ func (q Quorum) Forecast() string {
 	case q.Spare() >= 0:
 		return "The quorum would hold: " + count + "."
 	}
-	return "The quorum would be lost: " + count + ". There would be no leader: nothing would move, and nothing could be changed. " +
-		"On nodes that are up, services without a lease would keep serving."
+	return "The quorum would be lost: " + count + ". The cluster would have no leader, so no service could fail over and nothing could be changed. " +
+		"On the remaining nodes, services would keep serving unless they need a lease (a permission that the leader renews)."
 }
 
 // WithoutQuorum returns what becomes of a system if the nodes that are down in s take the quorum with them.
@@ -31,7 +31,7 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 		if !r.Answers() {
 			continue
 		}
-		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it keeps serving"}}
+		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the instance keeps serving"}}
 		if why := endsWithoutQuorum(s, r); why != "" {
 			change.Action, change.Reasons = plan.ActStop, []string{why}
 		}
@@ -52,16 +52,16 @@ func endsWithoutQuorum(s *state.State, r state.Instance) string {
 	server := r.FailoverKey()
 	switch awaited := s.Replication.At(server).Nodes(state.CatchingUp, state.Sync); {
 	case s.Nodes.At(r.Node).Down && !state.Leased(s, r):
-		return "nothing replaces it; if its node is only cut off, it runs on there"
+		return "the instance is not replaced; if its node is only disconnected from the cluster, the instance keeps running on that node"
 	case s.Nodes.At(r.Node).Down:
-		return "its node is down, and nothing replaces it"
+		return "its node is down, and the instance cannot be replaced without a leader"
 	case slices.ContainsFunc(awaited, func(node string) bool { return s.Nodes.At(node).Down }):
-		return "a replica is down, and it takes a leader to " + plan.WriteNoun(server) + " without it"
+		return "a replica is down, and the primary cannot " + plan.WriteNoun(server) + " without that replica while the cluster has no leader"
 	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // its replicas promise not to take its place
 	case state.Leased(s, r):
-		return "its lease runs out"
+		return "its lease (the permission to run) expires, because no leader renews the lease"
 	case r.IsJob():
-		return "its scheduled runs wait for a leader"
+		return "the job's scheduled runs wait until the cluster has a leader"
 	}
 	return ""
 }
@@ -76,7 +76,7 @@ func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
 	}
 	for _, key := range keys {
 		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayRunOn(s, r) {
-			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: it is stopped there once the node is reached", r.Label(), s.NodeName(r.Node)))
+			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: Isonomia stops the instance when that node can be reached again", r.Label(), s.NodeName(r.Node)))
 		}
 	}
 	return warnings

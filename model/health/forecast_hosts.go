@@ -16,7 +16,7 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
 		for _, ip := range in.Floating {
 			if from, to := s.Addresses.At(ip).Node, then.Addresses.At(ip).Node; from != to && from != "" && to != "" {
-				warnings = append(warnings, fmt.Sprintf("the floating address %s of %s would move from %s to %s, which ends its open connections", ip, in.Name(), s.NodeName(from), s.NodeName(to)))
+				warnings = append(warnings, fmt.Sprintf("the floating address %s of %s would move from %s to %s, which closes the open connections to that address", ip, in.Name(), s.NodeName(from), s.NodeName(to)))
 			}
 		}
 		for _, host := range in.Hosts {
@@ -38,7 +38,7 @@ func forecastPaths(s, then *state.State, p plan.Plan, in state.Ingress, host str
 			if path.Prefix != "/" {
 				host += path.Prefix
 			}
-			return fmt.Sprintf("visitors would lose %s: %s would run nowhere", host, path.Backends[now].Service)
+			return fmt.Sprintf("clients could no longer reach %s: %s would not run on any node", host, path.Backends[now].Service)
 		}
 	}
 	return ""
@@ -68,11 +68,11 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	was, loss := serving.LossOf(s, system, in, host), serving.LossOf(then, system, in, host)
 	switch {
 	case loss.Total && !was.Total && !loss.ByDNS:
-		return fmt.Sprintf("visitors would lose %s: none of its nodes could serve it (%s)", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("clients could no longer reach %s: none of its ingress nodes could serve the host (%s)", host, namesOf(s, loss.Nodes))
 	case loss.Total && !was.Total:
-		return fmt.Sprintf("visitors would lose %s: its DNS records lead only to %s", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("clients could no longer reach %s: its DNS records lead only to %s", host, namesOf(s, loss.Nodes))
 	case len(loss.Nodes) > len(was.Nodes):
-		return fmt.Sprintf("some visitors of %s would get no answer: its DNS records also lead to %s", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("some clients of %s would get no answer: the host's DNS records also lead to %s", host, namesOf(s, loss.Nodes))
 	}
 	arrival, verdicts := serving.ArrivalOf(then, in, host), serving.Nodes(then, system, in, host)
 	entries, balanced := serving.Entries(arrival), len(in.TrustedProxies) > 0
@@ -91,15 +91,15 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	left := slices.DeleteFunc(slices.Clone(failing), func(v serving.Verdict) bool { return !slices.Contains(before, v.Node) })
 	switch {
 	case len(drained) > 0 && !others && balanced:
-		return fmt.Sprintf("visitors would lose %s: all its nodes would fail the balancer's health check", host)
+		return fmt.Sprintf("clients could no longer reach %s: all its ingress nodes would fail the load balancer's health check", host)
 	case len(drained) > 0 && !others:
-		return fmt.Sprintf("%s has no other node than %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, drained))
+		return fmt.Sprintf("%s is served only by %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, namesOf(s, drained))
 	case len(named) > 0:
-		return fmt.Sprintf("the DNS records of %s lead to %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, named))
+		return fmt.Sprintf("the DNS records of %s lead to %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, namesOf(s, named))
 	case len(left) > 0 && in.KeepsRecords() && len(in.Floating) == 0:
-		return fmt.Sprintf("the DNS records of %s would leave %s; some visitors would try there first for up to %s", host, namesOf(s, left), quantity.Duration(in.DNS.TTL))
+		return fmt.Sprintf("the DNS records of %s would stop pointing to %s; some clients would still try the old address first for up to %s", host, namesOf(s, left), quantity.Duration(in.DNS.TTL))
 	case len(failing) > 0 && !balanced && (arrival.IsZero() || arrival.Elsewhere):
-		return fmt.Sprintf("visitors of %s who arrive at %s would get no answer; the cluster cannot tell whether its name leads there", host, namesOf(s, failing))
+		return fmt.Sprintf("clients of %s that connect to %s would get no answer; the cluster cannot tell whether the host's DNS records send any clients that way", host, namesOf(s, failing))
 	}
 	return ""
 }
@@ -121,11 +121,11 @@ func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
 			follows := in.KeepsRecords() || len(in.Floating) > 0 && len(old.Floating) > 0
 			for _, id := range serving.Entries(s.Arrivals.At(host)) {
 				if n := s.Nodes.At(id); s.IsMember(id) && old.ServedBy(n) && !in.ServedBy(n) && !follows {
-					warnings = append(warnings, fmt.Sprintf("the DNS records of %s lead to %s, which would no longer serve it: change them first", host, n.Name))
+					warnings = append(warnings, fmt.Sprintf("the DNS records of %s lead to %s, which would no longer serve the host: change the DNS records first", host, n.Name))
 				}
 			}
 			if in.TLS.Mode == state.TLSOff && !serving.HostOf(sys, old, host).Plain && s.Certificates.At(host).Issued.Chain != "" {
-				warnings = append(warnings, fmt.Sprintf("%s would lose HTTPS, and browsers that remember its redirect would still ask for that", host))
+				warnings = append(warnings, fmt.Sprintf("%s would lose HTTPS, and browsers that have cached its redirect to HTTPS would still try to use HTTPS", host))
 			}
 		}
 	}

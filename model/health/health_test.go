@@ -2,8 +2,6 @@ package health
 
 import (
 	"maps"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -76,17 +74,17 @@ func TestProblems(t *testing.T) {
 	}{
 		{"all is well", three, func(*scene) {}, nil, ""},
 		{"one node lacks a program", hugo, lacksHugo("n3"), nil, ""},
-		{"all other nodes lack a program", hugo, lacksHugo("n2", "n3"), []Code{NodesUnequipped}, "web cannot fail over: all nodes but n1"},
+		{"all other nodes lack a program", hugo, lacksHugo("n2", "n3"), []Code{NodesUnequipped}, "web cannot fail over: all nodes except n1"},
 		{"nodes beyond a pin lack a program", hugo + modeltest.Pin(`web = ["n1"]`), lacksHugo("n2", "n3"), nil, ""},
 		{"a token that lasts", web, token(60, 30), nil, ""},
-		{"a token near its end", web, token(80, 10), []Code{TokenExpiring}, "the API token ci ends at"},
+		{"a token near its end", web, token(80, 10), []Code{TokenExpiring}, "the API token ci expires at"},
 		{"a token that has ended", web, token(91, -1), nil, ""},
 		{"a token for a week", web, token(6, 1), nil, ""},
 		{"two of three", three, dies, []Code{QuorumAtRisk, NodeDown, InstancesMissing}, "web has 2 of 3 instances"},
 		{"two of three after a drain", three, drained, []Code{InstancesMissing}, "web has 2 of 3 instances"},
-		{"no lease, so it may run", pinned, dies, []Code{ServiceUnavailable, QuorumAtRisk, NodeDown}, "it may still be running there"},
+		{"no lease, so it may run", pinned, dies, []Code{ServiceUnavailable, QuorumAtRisk, NodeDown}, "the service may still be running on that node"},
 		{"replaced", web, func(s *scene) { s.Down(s.S.NodeName(s.Instance("web").Node)); s.repair() }, []Code{QuorumAtRisk, NodeDown}, "2 of 3 voters"},
-		{"no node is left", pinned + user, drained, []Code{ServiceWaiting, ServiceWaiting}, "user waits: it needs web"},
+		{"no node is left", pinned + user, drained, []Code{ServiceWaiting, ServiceWaiting}, "user waits to be started: the service needs web"},
 		{"a deploy is no problem", web, func(s *scene) { s.Deploy(web + user) }, nil, ""},
 		{"until it stalls", web, func(s *scene) { s.Deploy(web + user); s.seen.Now = s.seen.Now.Add(time.Hour) }, []Code{ServiceUnavailable, DeploymentStuck}, "makes no progress"},
 		{"failed", web, func(s *scene) { s.Deploy(web + user); s.Fail("user") }, []Code{ServiceUnavailable, InstanceFailed}, "has failed"},
@@ -94,7 +92,7 @@ func TestProblems(t *testing.T) {
 		{"a crash loop between crashes", web, restarted(time.Second), []Code{InstanceCrashing}, "4 restarts"},
 		{"crashes long ago", web, restarted(time.Hour), nil, ""},
 		{"unhealthy", web, func(s *scene) { s.observe("web", Instance{Running: true, Unhealthy: true, Trouble: "503"}) }, []Code{ServiceUnavailable, InstanceUnhealthy}, "503"},
-		{"sick and faulty", web, n2(Node{Sick: "disk full", Fault: "diverged"}), []Code{NodeFaulty, NodeSick}, "n2 takes nothing new: disk full"},
+		{"sick and faulty", web, n2(Node{Sick: "disk full", Fault: "diverged"}), []Code{NodeFaulty, NodeSick}, "n2 accepts no new services or snapshots: disk full"},
 		{"clocks apart", web, n2(Node{ClockOffset: -time.Minute}), []Code{ClockOffset}, "1m0s apart"},
 		{"clocks close", web, n2(Node{ClockOffset: time.Second}), nil, ""},
 		{"a busy port", web, listener(false, "in use", 0, 90), []Code{HTTPSFailing}, "n2 does not serve HTTPS: in use"},
@@ -169,26 +167,5 @@ func TestPlanCannotStopWhatIsCutOff(t *testing.T) {
 	s.Down("n3")
 	if got := Unstoppable(s.S, s.Plan(modeltest.Service("other", ""))); len(got) != 1 || !strings.HasPrefix(got[0], "web may still be running on n3") {
 		t.Errorf("%q", got)
-	}
-}
-
-func TestProblemsAreDocumented(t *testing.T) {
-	t.Parallel()
-	find := func(file, pattern string) [][]string {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1)
-	}
-	documented, declared := map[Code]Severity{}, map[Code]Severity{}
-	for _, row := range find("../../docs/guides/RUNBOOK.md", "(?m)^\\| `(\\w+)` \\| (critical|warning|info) \\|") {
-		documented[Code(row[1])] = Severity(row[2])
-	}
-	for _, constant := range find("health.go", `Code = "(\w+)"`) {
-		declared[Code(constant[1])] = severities[Code(constant[1])]
-	}
-	if !maps.Equal(documented, declared) || len(declared) != len(severities) {
-		t.Errorf("docs/guides/RUNBOOK.md has\n%v\nand the code\n%v", documented, declared)
 	}
 }

@@ -19,7 +19,7 @@ const (
 	// missedCopies is how many snapshots in a row show that copying fails, although none is kept for long.
 	missedCopies = 5
 
-	tooFewNodes = "the cluster has too few nodes; add one, or lower copies"
+	tooFewNodes = "the cluster has too few nodes; add a node, or lower the copies setting"
 )
 
 func (e *examination) checkHolders(r *state.Instance) {
@@ -72,19 +72,19 @@ func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
 		why = tooFewNodes
 		p.Hint = seeMembers
 	case plan.SnapshotInterval(e.s, r.System, r.Service) == 0:
-		why = "copies are made of snapshots, and none is scheduled; set every, such as to 1h"
+		why = "only snapshots are copied to other nodes, and no snapshot is scheduled; set every to an interval such as 1h"
 	case !scheduled:
-		why = "it gets no scheduled snapshot while it is stopped"
+		why = "the service gets no scheduled snapshot while it is stopped"
 	case e.seen.Now.Sub(r.At) < copyGrace || due.Before(e.seen.Now): // see scheduleProblem
 		return
 	default:
-		why = "its first snapshot is due at " + due.UTC().Format("2006-01-02 15:04 UTC")
+		why = "the service's first snapshot is due at " + due.UTC().Format("2006-01-02 15:04 UTC")
 		p.Severity = Info
 	}
 	if e.wasAlwaysOneNode() {
 		p.Severity = Info
 	}
-	p.Message = withReason(fmt.Sprintf("%s has 1 of %d copies", r.Service, wanted), why)
+	p.Message = withReason(fmt.Sprintf("%s has 1 of %d copies of its data", r.Service, wanted), why)
 	e.add(p)
 }
 
@@ -93,16 +93,16 @@ func (e *examination) checkSecondCopy(r *state.Instance) {
 	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
 		return
 	}
-	why := "no other manager has room to spare. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
+	why := "no other manager node has enough free disk space. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
 	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
 		newest, exists := e.newestOwn(r.CustodyKey())
 		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isCopyOverdue(r, newest, 2) {
 			return
 		}
-		why = e.s.NodeName(id) + " has not fetched it"
+		why = e.s.NodeName(id) + " has not fetched the newest snapshot"
 	}
 	e.add(Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia df",
-		Message: withReason(r.Service+" gets no new second copy", why)})
+		Message: withReason(r.Service+" gets no new second copy of its data on another node", why)})
 }
 
 func (e *examination) hasOtherManager(node string) bool {
@@ -162,14 +162,14 @@ func (e *examination) holderGaps(snap state.Snapshot) (gaps []gap) {
 		if n.Left || n.Removed || slices.Contains(snap.Holders, id) {
 			continue
 		}
-		why := "has not fetched it"
+		why := "has not fetched the snapshot"
 		switch {
 		case n.Down:
 			why = "is down"
 		case n.Draining:
 			why = "is drained"
 		case n.Sick != "":
-			why = "takes none (" + n.Sick + ")"
+			why = "accepts no snapshots (" + n.Sick + ")"
 		}
 		gaps = append(gaps, gap{why: n.Name + " " + why, node: id})
 	}

@@ -30,13 +30,13 @@ func TestCopiesMissing(t *testing.T) {
 	full := func(c *modeltest.Cluster) {
 		c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.Sick = "full"; return n }, "id-n2")
 	}
-	const few, unfetched = "the cluster has too few nodes; add one, or lower copies", "warning: n2 has not fetched it"
+	const few, unfetched = "the cluster has too few nodes; add a node, or lower the copies setting", "warning: n2 has not fetched the snapshot"
 	for name, k := range map[string]struct {
 		nodes int
 		steps steps
 		want  string
 	}{
-		"no snapshot":        {2, nil, "warning: copies are made of snapshots, and none is scheduled; set every, such as to 1h"},
+		"no snapshot":        {2, nil, "warning: only snapshots are copied to other nodes, and no snapshot is scheduled; set every to an interval such as 1h"},
 		"nor a second node":  {1, nil, "info: " + few},
 		"being copied":       {2, steps{old, copied, young}, ""},
 		"large":              {2, steps{taken(10*time.Minute, 10<<30)}, ""},
@@ -45,7 +45,7 @@ func TestCopiesMissing(t *testing.T) {
 		"many missed":        {2, steps{old, copied, young, young, young, young, young}, unfetched},
 		"holder down":        {2, steps{old, copied, down}, ""},
 		"taken while down":   {2, steps{down, old}, "warning: n2 is down"},
-		"full disk":          {2, steps{full, young}, "warning: n2 takes none (full)"},
+		"full disk":          {2, steps{full, young}, "warning: n2 accepts no snapshots (full)"},
 		"another has room":   {3, steps{full, young}, ""},
 		"holder removed":     {2, steps{old, copied, down, removed}, "warning: " + few},
 		"a site of one node": {1, steps{old}, "info: " + few},
@@ -80,7 +80,7 @@ func TestCopiesBeforeFirstSnapshot(t *testing.T) {
 		"scheduled":            {2, "copies = 2\nevery = \"24h\"", "", Info, "is due at"},
 		"default":              {2, "second_copy = true", "", "", ""},
 		"default on one node":  {1, "second_copy = true", "", "", ""},
-		"default without room": {2, "second_copy = true", state.SickFull, Warning, "no other manager has room"},
+		"default without room": {2, "second_copy = true", state.SickFull, Warning, "no other manager node has enough free disk space"},
 	} {
 		c := modeltest.NewCluster(t, k.nodes)
 		c.Upgrade()

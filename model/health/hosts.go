@@ -86,21 +86,21 @@ func describeLoss(s *state.State, system string, in state.Ingress, host string, 
 	for _, v := range loss.Nodes {
 		all = append(all, gap{why: v.Why(s)})
 	}
-	what := host + " does not serve its visitors"
+	what := host + " does not serve any of its clients"
 	if !loss.Total {
-		what = host + " serves only some of its visitors"
+		what = host + " serves only some of its clients"
 	}
 	if !loss.ByDNS {
 		return what + ": " + reasons(all)
 	}
 	way := "its DNS records lead"
 	if len(in.Floating) > 0 {
-		way = "its address leads"
+		way = "its floating address leads"
 	}
 	text := fmt.Sprintf("%s: %s to %s, and %s", what, way, namesOf(s, loss.Nodes), reasons(all))
 	for _, v := range serving.Nodes(s, system, in, host) {
 		if n := s.Nodes.At(v.Node); v.Kind == "" {
-			return fmt.Sprintf("%s; %s (%s) could serve it", text, n.Name, n.Host)
+			return fmt.Sprintf("%s; %s (%s) could serve the host instead", text, n.Name, n.Host)
 		}
 	}
 	return text

@@ -54,17 +54,17 @@ func TestHostUnreachable(t *testing.T) {
 		{"behind a balancer", usual, "balancer", dies("n3"), ""},
 		{"only the agent is dead", usual, "n3", func(s *scene) { s.Down("n3"); s.seen.Proxies = map[string]Proxy{"id-n3": {Alone: true}} }, ""},
 		{"the service is down too", usual, "n1", dies("n1"), ""},
-		{"the only address is dead", usual, "n3", dies("n3"), "critical n3 shop.test does not serve its visitors: its DNS records lead to n3, and n3 is down; n1 (10.0.0.1) could serve it"},
+		{"the only address is dead", usual, "n3", dies("n3"), "critical n3 shop.test does not serve any of its clients: its DNS records lead to n3, and n3 is down; n1 (10.0.0.1) could serve the host instead"},
 		{"one of two", usual, "n2 n3", dies("n3"), "warning n3 shop.test serves only some"},
 		{"one beside a foreign one", usual, "balancer n3", dies("n3"), "warning n3"},
 		{"it was removed", usual, "n3", func(s *scene) { s.Must(state.RemoveNode{ID: "id-n3"}) }, "critical n3"},
-		{"all its nodes", publishedOnN1("", `nodes = ["n2", "n3"]`), "", func(s *scene) { s.Down("n2"); s.Down("n3") }, "critical  shop.test does not serve its visitors: n2 is down; n3 is down"},
+		{"all its nodes", publishedOnN1("", `nodes = ["n2", "n3"]`), "", func(s *scene) { s.Down("n2"); s.Down("n3") }, "critical  shop.test does not serve any of its clients: n2 is down; n3 is down"},
 		{"without a quorum", usual, "n3", func(s *scene) {
 			s.seen.Leader, s.seen.Nodes["id-n3"] = "", Node{Silent: true}
 			s.observe("web", Instance{Running: true})
 		}, "critical n3"},
 		{"a taken port", publishedOnN1("", `nodes = ["n3"]`), "balancer", meets(state.Obstacle{Kind: state.ObstacleHTTPPort, Detail: "80: in use"}),
-			"critical n3 shop.test does not serve its visitors: n3 cannot listen on port 80: in use"},
+			"critical n3 shop.test does not serve any of its clients: n3 cannot listen on port 80: in use"},
 		{"cut off", usual, "n1 n3", meets(state.Obstacle{Kind: state.ObstacleCutOff, Host: publishedHost}), "warning n3"},
 	} {
 		s, got := newScene(t, test.model), ""
@@ -90,14 +90,14 @@ func TestForecastHosts(t *testing.T) {
 		drained      bool
 		node, want   string
 	}{
-		{"", "n3", down, "n3", "visitors would lose shop.test: its DNS records lead only to n3"},
-		{"", "n2 n3", down, "n3", "some visitors of shop.test"},
+		{"", "n3", down, "n3", "clients could no longer reach shop.test: its DNS records lead only to n3"},
+		{"", "n2 n3", down, "n3", "some clients of shop.test"},
 		{"", "n2", down, "n3", ""},
-		{"", "n2", down, "n1", "visitors would lose shop.test: web would run nowhere"},
-		{"", "n2", drain, "n1", "visitors would lose shop.test: web would run nowhere"},
+		{"", "n2", down, "n1", "clients could no longer reach shop.test: web would not run on any node"},
+		{"", "n2", drain, "n1", "clients could no longer reach shop.test: web would not run on any node"},
 		{"", "router", down, "n3", "cannot tell"},
 		{balancer, "balancer", down, "n3", ""},
-		{`nodes = ["n3"]`, "", down, "n3", "none of its nodes"},
+		{`nodes = ["n3"]`, "", down, "n3", "none of its ingress nodes"},
 		{`nodes = ["n2"]`, "", down, "n3", ""},
 		{"", "n2 n3", drain, "n3", "the DNS records of shop.test lead to n3"},
 		{"", "n2", drain, "n3", ""},
@@ -121,7 +121,7 @@ func TestAbandonedWays(t *testing.T) {
 	s.leads("n3")
 	s.Must(state.RecordCertificate{Certificate: state.Certificate{Host: publishedHost, Issued: state.IssuedCertificate{Chain: "pem"}}})
 	got := strings.Join(AbandonedWays(s.S, s.Plan(publishedOnN1("", `nodes = ["n2"]`))), "\n")
-	if !strings.Contains(got, "lead to n3, which would no longer serve it") || !strings.Contains(got, "would lose HTTPS") {
+	if !strings.Contains(got, "lead to n3, which would no longer serve the host") || !strings.Contains(got, "would lose HTTPS") {
 		t.Error(got)
 	}
 	if got := AbandonedWays(s.S, s.Plan(strings.Replace(secure, `"local"`, "\"auto\"\nnodes = [\"n3\"]", 1))); len(got) > 0 {

@@ -10,12 +10,12 @@ func (e *examination) checkRecoveryKey() {
 		return
 	}
 	const makeNew = "isonomia recovery-key new-recovery.key"
-	p := Problem{Code: RecoveryKeyUnconfirmed, Message: "nobody has confirmed to have the recovery key, which opens backups", Hint: "isonomia recovery-key --confirm recovery.key"}
+	p := Problem{Code: RecoveryKeyUnconfirmed, Message: "nobody has confirmed saving the recovery key, which is needed to decrypt backups", Hint: "isonomia recovery-key --confirm recovery.key"}
 	switch {
 	case r.Recipient == "":
-		p.Message, p.Hint = "this cluster has no recovery key, which backups need", makeNew
+		p.Message, p.Hint = "this cluster has no recovery key, which is needed to encrypt backups", makeNew
 	case r.Replaced.Recipient != "":
-		p.Code, p.Message, p.Hint = RecoveryKeyReplaced, "your recovery key was replaced, because it had been on a node that was removed: make a new one, and keep it outside the cluster", makeNew
+		p.Code, p.Message, p.Hint = RecoveryKeyReplaced, "your recovery key was replaced, because the key had been stored on a node that was removed: create a new recovery key, and keep it outside the cluster", makeNew
 	case e.s.IsMember(r.Node):
 		p.Message += ": move recovery.key from the data directory of " + e.s.NodeName(r.Node) + " to a safe place"
 	}

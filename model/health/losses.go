@@ -33,19 +33,19 @@ func lostData(s *state.State, component string) Problem {
 	node := s.Custody.At(component).LostWith
 	list := "isonomia snapshots --copies " + service
 	p := Problem{Code: DataLost, System: system, Service: service, Since: s.Removed.At(node).At, Hint: list}
-	outlook := "it waits for a restore, from a stray snapshot or an import, or with --empty"
+	outlook := "the service waits until you restore it from a stray snapshot (one that is never used automatically) or from an import, or without data by using --empty"
 	if best, _ := s.Successor(component, node); best.Unlisted {
-		outlook = fmt.Sprintf("remote %s has a backup of %s", best.Remote, clock(best.At))
+		outlook = fmt.Sprintf("remote %s has a backup from %s", best.Remote, clock(best.At))
 		p.Hint = reconcile.FromBackupCommand(service, best)
 	} else if best.IsStored() {
-		outlook = fmt.Sprintf("snapshot %d of %s has them as of %s", best.Snapshot.Generation, best.Snapshot.Service, clock(best.At))
+		outlook = fmt.Sprintf("snapshot %d of %s has the data as of %s", best.Snapshot.Generation, best.Snapshot.Service, clock(best.At))
 		p.Hint = fmt.Sprintf("isonomia restore %s@%d", best.Snapshot.Service, best.Snapshot.Generation)
 	}
 	if !isPlaced(s, system, service) {
 		p.Severity = Warning
 		p.Hint = list
 	}
-	p.Message = fmt.Sprintf("the data of %s were lost with %s: %s", service, s.NodeName(node), outlook)
+	p.Message = fmt.Sprintf("the data of %s was lost with the removed node %s: %s", service, s.NodeName(node), outlook)
 	return p
 }
 
@@ -53,19 +53,19 @@ func lostData(s *state.State, component string) Problem {
 func DescribeLoss(s *state.State, loss state.Loss) string {
 	_, service, _ := state.SplitCustodyKey(loss.Component)
 	node := s.NodeName(loss.Node)
-	what := fmt.Sprintf("%s went on without what %s wrote after %s", service, node, clock(loss.Since))
+	what := fmt.Sprintf("%s continued on another node without the data that %s wrote after %s", service, node, clock(loss.Since))
 	if loss.Base == "" {
-		what = fmt.Sprintf("%s went on from a replica that may lack %ss of %s", service, plan.WriteNoun(loss.Component), node)
+		what = fmt.Sprintf("%s continued from a replica that may be missing %ss made on %s", service, plan.WriteNoun(loss.Component), node)
 	}
 	switch {
 	case loss.Stray != 0:
-		return fmt.Sprintf("%s: that copy is saved as snapshot %d", what, loss.Stray)
+		return fmt.Sprintf("%s: the old node's data is saved as snapshot %d", what, loss.Stray)
 	case loss.Gone:
-		return what + ": that copy is gone"
+		return what + ": the old node's data no longer exists"
 	case s.Nodes.At(loss.Node).Down:
-		return fmt.Sprintf("%s: that copy is saved when %s is back", what, node)
+		return fmt.Sprintf("%s: the old node's data will be saved as a snapshot when %s is online again", what, node)
 	}
-	return fmt.Sprintf("%s: %s has yet to save that copy", what, node)
+	return fmt.Sprintf("%s: %s has not yet saved its old data as a snapshot", what, node)
 }
 
 func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }

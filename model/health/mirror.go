@@ -49,8 +49,8 @@ func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
 		return nil
 	}
 	roundTrip = roundTrip.Round(time.Millisecond)
-	return []string{fmt.Sprintf("a round trip between %s and %s takes %v, and each synced write to the mirror waits for it: a transaction of SQLite will take about %v. "+
-		"If that is too slow, place the services on nodes that are closer", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
+	return []string{fmt.Sprintf("a round trip between %s and %s takes %v, and each synced write to the mirror waits for one round trip: an SQLite transaction will take about %v. "+
+		"If that is too slow, place the services on nodes that are closer to each other", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
 }
 
 // checkRoom reports a mirror that should have grown.
@@ -60,7 +60,7 @@ func (e *examination) checkRoom(r state.Instance) {
 		return
 	}
 	p := Problem{Code: MirrorFilling, System: r.System, Service: r.Service, Hint: "isonomia df",
-		Message: withReason(fmt.Sprintf("the mirror has %d MiB free, and cannot grow", m.Free>>20), m.Cramped)}
+		Message: withReason(fmt.Sprintf("the mirrored disk has %d MiB free, and cannot grow", m.Free>>20), m.Cramped)}
 	if m.Free < mirrorFull {
 		p.Severity = Critical
 	}
@@ -79,14 +79,14 @@ func (e *examination) checkComparison(r state.Instance, all state.Replication) {
 		}
 		name := e.s.NodeName(replica.Node)
 		p := Problem{Code: MirrorDiffers, System: r.System, Service: r.Service, Node: name, Since: all.Compared, Hint: "isonomia snapshots"}
-		repair := "are being saved as old copies, and will then be overwritten"
+		repair := "is being saved as snapshots (old copies), and will then be overwritten"
 		if replica.Difference == state.DifferenceSaved {
-			repair = "are saved as old copies, and are being overwritten"
+			repair = "has been saved as snapshots (old copies), and is being overwritten"
 		} else if replica.Problem != "" {
-			repair = "will be overwritten only once they are saved as old copies, which fails"
+			repair = "must be saved as snapshots (old copies) before it is overwritten, but saving fails"
 			p.Hint = "isonomia df"
 		}
-		p.Message = fmt.Sprintf("the copies of the mirror on %s and %s differ, so one of them is damaged; the data on %[2]s %s", e.s.NodeName(all.Primary), name, repair)
+		p.Message = fmt.Sprintf("the copies of the mirror on %s and %s differ, so one of the two copies is damaged; the data on %[2]s %s", e.s.NodeName(all.Primary), name, repair)
 		e.add(p)
 	}
 }
@@ -95,15 +95,15 @@ func (e *examination) checkComparison(r state.Instance, all state.Replication) {
 func unmountableMirror(s *state.State, r *state.Instance) Problem {
 	all := s.Replication.At(r.CustodyKey())
 	p := Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: "isonomia restore --take-over --dry-run"}
-	other := "There is no other copy"
+	other := "There is no other copy of the mirrored disk"
 	switch untried := state.UntriedCopy(s, r.CustodyKey()); {
 	case untried != "" && s.Nodes.At(untried).Down:
-		other = "The other copy is on " + s.NodeName(untried) + ", which is down: start that node if you can"
+		other = "The mirror's other copy is on " + s.NodeName(untried) + ", which is down: start that node if you can"
 	case untried != "":
-		other = "The other copy is on " + s.NodeName(untried)
+		other = "The mirror's other copy is on " + s.NodeName(untried)
 		p.Hint = "isonomia promote " + r.Service + " --to " + s.NodeName(untried) + " --dry-run"
 	case len(all.Replicas) > 0:
-		other = "The other copy, on " + s.NodeName(all.Replicas[0].Node) + ", has failed too"
+		other = "The mirror's other copy, on " + s.NodeName(all.Replicas[0].Node) + ", has failed too"
 	}
 	p.Message = fmt.Sprintf("%s. %s. %s. RUNBOOK.md explains how to repair the disk", withReason("the mirror does not mount on "+s.NodeName(all.Primary), all.Failure), other, newestSnapshotsOn(s, r.CustodyKey()))
 	return p
@@ -113,11 +113,11 @@ func newestSnapshotsOn(s *state.State, mirror string) string {
 	var found []string
 	for _, component := range s.Carried(mirror) {
 		if best, _ := s.Copies(component).Best(state.Copy.Loads); best.IsStored() {
-			found = append(found, fmt.Sprintf("%s@%d of %s", best.Snapshot.Service, best.Snapshot.Generation, best.Snapshot.At.UTC().Format(time.RFC3339)))
+			found = append(found, fmt.Sprintf("%s@%d from %s", best.Snapshot.Service, best.Snapshot.Generation, best.Snapshot.At.UTC().Format(time.RFC3339)))
 		}
 	}
 	if len(found) == 0 {
-		return "No snapshot is within reach"
+		return "No snapshot of the mirrored data is available"
 	}
 	return "The newest snapshots are " + strings.Join(found, ", ")
 }
@@ -127,11 +127,11 @@ func (e *examination) whyHeld(r state.Instance) string {
 	switch m := e.seen.Instances[r.Key].Mirror; {
 	case m == nil || !m.Held:
 	case e.s.PolicyOf(r.CustodyKey()).Strict:
-		return "the mirror is strict, and holds all writes until it has a replica"
+		return "all writes to the mirror wait until it has a replica, because strict is set"
 	case e.seen.Leader == "":
-		return "the mirror holds all writes, for it takes a quorum to go on without its replica"
+		return "all writes to the mirror wait, because its replica is unavailable and the cluster needs a quorum to continue without the replica"
 	case m.Unchanged > mirrorPatience:
-		return "the mirror holds all writes until the cluster has given up its replica"
+		return "all writes to the mirror wait until the cluster has decided to continue without the replica"
 	}
 	return ""
 }
@@ -144,9 +144,9 @@ func (e *examination) copying(r state.Instance, node string) (how string, advanc
 	case m == nil || !lag.Streaming:
 		return "", false
 	case m.Unchanged > mirrorPatience:
-		return fmt.Sprintf("the copy stands still at %d%%", m.PercentCopied(lag)), false
+		return fmt.Sprintf("copying to the replica has stalled at %d%%", m.PercentCopied(lag)), false
 	}
-	return "it is being filled", true
+	return "the data is still being copied to the replica", true
 }
 
 // logsHint returns the command that tells what an instance's service did, on one node if that is named. A mirror has no program.

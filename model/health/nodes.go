@@ -47,20 +47,20 @@ func (e *examination) checkQuorum() {
 	q := CountQuorum(e.s, e.seen)
 	switch {
 	case e.seen.Leader == "":
-		cause := "this node knows no leader"
+		cause := "this node is not in contact with a cluster leader"
 		if q.Voters > 0 && q.Spare() < 0 {
-			cause = fmt.Sprintf("no quorum: this node reaches %d of %d voters, and needs %d", q.Up, q.Voters, q.Needed())
+			cause = fmt.Sprintf("no quorum: this node reaches %d of %d voters, and needs %d to elect a leader", q.Up, q.Voters, q.Needed())
 		}
 		e.add(Problem{Code: NoQuorum, Since: e.seen.LeaderHeard, Hint: seeMembers,
-			Message: cause + "; services without a lease keep running, but nothing moves and nothing can be changed" +
-				"; start the missing voters or repair the network, and if they are lost for good, see isonomia recover --help"})
+			Message: cause + "; services keep running unless they need a lease (a permission that the leader renews), but no service can fail over and nothing can be changed" +
+				". Start the missing voters or repair the network. If those nodes are permanently lost, see isonomia recover --help"})
 	case q.Voters == 1 && e.members() > 1:
 		voter := e.s.NodeName(e.seen.Voters[0])
 		e.add(Problem{Code: SingleVoter, Node: voter, Hint: "isonomia whatif down " + voter,
-			Message: voter + " is the only voter: while it is down, nothing moves and nothing can be changed"})
+			Message: voter + " is the only voter: if that node fails, the cluster has no leader, so no service can fail over and nothing can be changed"})
 	case q.Voters > 1 && q.Spare() <= 0:
 		e.add(Problem{Code: QuorumAtRisk, Hint: seeMembers,
-			Message: fmt.Sprintf("%d of %d voters are up: the quorum is lost if %s fails", q.Up, q.Voters, strings.Join(votersUp(e.s, e.seen), " or "))})
+			Message: fmt.Sprintf("%d of %d voters are up: if %s fails, the cluster loses its quorum and cannot elect a leader", q.Up, q.Voters, strings.Join(votersUp(e.s, e.seen), " or "))})
 	}
 }
 
@@ -87,9 +87,9 @@ func (e *examination) checkNode(n state.Node) {
 	case n.Down:
 		absent(NodeDown, " is down, or cannot be reached", seeDoctor)
 	case n.Away > 0 && e.seen.Leader != "":
-		absent(NodeAway, " is without its agent for a while; its services keep running", seeMembers)
+		absent(NodeAway, " is away: its agent is stopped for a while, and the services on the node keep running", seeMembers)
 	case seen.Silent:
-		absent(NodeUnreachable, " does not answer "+e.s.NodeName(e.seen.Self), seeDoctor)
+		absent(NodeUnreachable, " does not answer requests from node "+e.s.NodeName(e.seen.Self), seeDoctor)
 	default:
 		e.checkLiveNode(n, seen)
 	}
@@ -100,10 +100,10 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 		e.add(Problem{Code: code, Node: n.Name, Message: message, Hint: hint})
 	}
 	if seen.Fault != "" {
-		add(NodeFaulty, n.Name+" no longer applies the log: "+seen.Fault, seeMembers)
+		add(NodeFaulty, n.Name+" has stopped applying the cluster's changes (the raft log): "+seen.Fault, seeMembers)
 	}
 	if seen.Sick != "" {
-		p := Problem{Code: NodeSick, Node: n.Name, Message: n.Name + " takes nothing new: " + seen.Sick, Hint: seeMembers}
+		p := Problem{Code: NodeSick, Node: n.Name, Message: n.Name + " accepts no new services or snapshots: " + seen.Sick, Hint: seeMembers}
 		if n.Sick = seen.Sick; n.HasBrokenDisk() || strings.HasPrefix(n.Sick, state.SickFull) { // a stall may pass
 			p.Severity = Critical
 		}
@@ -112,8 +112,8 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 		add(DiskFilling, "the disk of "+n.Name+" "+PlainText(outlook, maxAlertText), "isonomia gc")
 	}
 	if n.HasOldKeeper() {
-		add(KeeperOutdated, "the keeper on "+n.Name+" is too old to be replaced in place: it enforces no limits, and updates there interrupt clients; "+
-			"replacing it restarts its processes", "isonomia upgrade-keeper "+n.Name)
+		add(KeeperOutdated, "the keeper process on "+n.Name+" is too old to be replaced in place: the old keeper enforces no resource limits, and updates of services on that node interrupt clients; "+
+			"replacing the keeper restarts the node's services", "isonomia upgrade-keeper "+n.Name)
 	}
 	e.checkListener(n)
 	e.checkProxy(n)

@@ -155,10 +155,10 @@ func (al Alerting) PartlyDelivered(n Notice, failure string) state.RecordAlerts 
 func (e *examination) checkReceivers() {
 	for name, r := range e.s.Receivers.All() {
 		if r.Muted {
-			e.add(Problem{Code: ReceiverMuted, Subject: name, Message: "the receiver " + name + " is muted", Hint: "isonomia alerts receiver unmute " + name})
+			e.add(Problem{Code: ReceiverMuted, Subject: name, Message: "the receiver " + name + " is muted, so no alerts are sent to it", Hint: "isonomia alerts receiver unmute " + name})
 		} else if r.Failure.Reason != "" {
 			e.add(Problem{Code: ReceiverFailing, Subject: name, Since: r.Failure.Since, Hint: "isonomia alerts test " + name,
-				Message: withReason("deliveries to the receiver "+name+" fail", r.Failure.Reason)})
+				Message: withReason("alert deliveries to the receiver "+name+" fail", r.Failure.Reason)})
 		}
 	}
 }

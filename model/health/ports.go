@@ -107,7 +107,7 @@ func JudgePorts(now, before Ports, deadline time.Duration) (v PortVerdict) {
 		}
 		return v
 	}
-	v.Why = now.describe(missing, ", as the version before did")
+	v.Why = now.describe(missing, ", although the previous version did")
 	v.Fails = slices.ContainsFunc(missing, func(p Port) bool { return now.declares(p.Number) && !hasNumber(now.Open, p.Number) })
 	hasMoved := slices.ContainsFunc(now.lasting(), func(p Port) bool { return !slices.Contains(before.Open, p) })
 	switch {
@@ -127,13 +127,13 @@ func (p Ports) describe(closed []Port, comparison string) string {
 	for _, port := range closed[:min(len(closed), maxPortsNamed)] {
 		names = append(names, port.String())
 	}
-	text := "it does not listen on port " + strings.Join(names, ", ")
+	text := "the container does not listen on port " + strings.Join(names, ", ")
 	if more := len(closed) - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	text += comparison
 	if i := slices.IndexFunc(closed, func(port Port) bool { return hasNumber(p.Loopback, port.Number) }); i >= 0 {
-		text += fmt.Sprintf("; %v is bound to loopback only: tell it to listen on 0.0.0.0", closed[i])
+		text += fmt.Sprintf("; %v is bound to loopback only: configure the application to listen on 0.0.0.0", closed[i])
 	}
 	return text
 }

@@ -27,7 +27,7 @@ func TestJudgePorts(t *testing.T) {
 		fails, extends, serves bool
 	}{
 		"the same":             {now: git, before: git, serves: true},
-		"one of two":           {now: half, before: git, says: "port 80, as", patience: deadline, fails: true, extends: true},
+		"one of two":           {now: half, before: git, says: "port 80, although", patience: deadline, fails: true, extends: true},
 		"on loopback":          {now: Ports{Open: tcpPorts(22), Loopback: tcpPorts(80), Declared: both}, before: git, says: "0.0.0.0", patience: deadline, fails: true, extends: true},
 		"UDP":                  {now: Ports{Declared: web}, before: datagrams, says: "80/udp", patience: deadline, fails: true, extends: true},
 		"first version":        {now: half, says: "port 80"},

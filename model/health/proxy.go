@@ -35,15 +35,15 @@ func (e *examination) checkProxy(n state.Node) {
 	p := e.seen.Proxies[n.ID]
 	for port, why := range p.Unbound {
 		e.add(Problem{Code: IngressPortTaken, Node: n.Name, Subject: port, Hint: "isonomia ports",
-			Message: fmt.Sprintf("the ingress cannot listen on port %.20s of %s: %.500s; free the port, or give the agent --ingress-http-port and --ingress-https-port", port, n.Name, why)})
+			Message: fmt.Sprintf("the ingress cannot listen on port %.20s of %s: %.500s; free the port, or choose other ports with the agent's --ingress-http-port and --ingress-https-port", port, n.Name, why)})
 	}
 	switch {
 	case p.KeepsCrashing():
 		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
-			Message: fmt.Sprintf("the proxy of %s keeps failing: %.500s; see proxy.log in its data directory", n.Name, p.LastCrash)})
+			Message: fmt.Sprintf("the proxy of %s keeps failing: %.500s; see proxy.log in the node's data directory", n.Name, p.LastCrash)})
 	case p.Fault != "":
 		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
-			Message: fmt.Sprintf("%s cannot update its routes between services: %.500s", n.Name, p.Fault)})
+			Message: fmt.Sprintf("%s cannot update the routes that its proxy uses for connections between services: %.500s", n.Name, p.Fault)})
 	}
 }
 
@@ -61,7 +61,7 @@ func (e *examination) checkIngresses() {
 
 func (e *examination) checkServed(system string, in state.Ingress) {
 	p := Problem{Code: IngressUnserved, System: system, Subject: in.Name(), Hint: "isonomia members",
-		Message: "no node serves " + in.Name() + ": none of the nodes that its ingress names is a member"}
+		Message: "no node serves " + in.Name() + ": none of the nodes listed in its ingress is a member of the cluster"}
 	for _, n := range e.s.Nodes.All() {
 		if !in.ServedBy(n) || n.Left {
 			continue
@@ -71,7 +71,7 @@ func (e *examination) checkServed(system string, in state.Ingress) {
 			return
 		}
 		p.Hint = "isonomia ingress"
-		p.Message = fmt.Sprintf("no node serves all of %s; on %s, %s", in.Name(), n.Name, why)
+		p.Message = fmt.Sprintf("no node serves all paths of %s; on %s, %s", in.Name(), n.Name, why)
 	}
 	e.add(p)
 }

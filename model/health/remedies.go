@@ -207,10 +207,10 @@ func takeOverRemedy(stores []strandedStore, isAll bool) Remedy {
 	}
 	services, nodes := someOf(remedy.Services), someOf(remedy.Nodes)
 	if remedy.Action == RemedyWait {
-		remedy.Message = fmt.Sprintf("The cluster takes %s over from %s by itself, after the wait that is set for a failover.", services, nodes)
+		remedy.Message = fmt.Sprintf("The cluster will automatically move %s from %s to another node, after the configured failover delay.", services, nodes)
 		return remedy
 	}
-	remedy.Message = fmt.Sprintf("Another node can continue from a copy of %s. Take the data over, or start %s again.", services, nodes)
+	remedy.Message = fmt.Sprintf("Another node can run %s from a snapshot or replica of the data. Take the data over on that node, or start %s again.", services, nodes)
 	remedy.Hint = takeOverAll
 	if !isAll { // that command refuses unless it can take over everything
 		remedy.Hint = strings.Join(commands, " && ")
@@ -227,15 +227,15 @@ func refusedRemedies(stores []strandedStore) (remedies []Remedy) {
 			continue
 		}
 		remedy := Remedy{Action: RemedyRestore, Hint: "isonomia restore " + store.service + " --take-over --dry-run",
-			Message: fmt.Sprintf("A plain take-over of %s is refused: %s. %s", store.service, store.refusal.Message, store.refusal.Hint)}
+			Message: fmt.Sprintf("A take-over of %s by another node is refused with the default options: %s. %s", store.service, store.refusal.Message, store.refusal.Hint)}
 		remedy.add(store.waitingService)
 		remedies = append(remedies, remedy)
 	}
 	if len(withoutCopy.Services) == 0 {
 		return remedies
 	}
-	withoutCopy.Message = fmt.Sprintf("No node that is up has a copy of %s, so start %s again. If the machine is gone for good, remove it with isonomia remove %s. "+
-		"You can then import a dump or an archive, or begin without data.", someOf(withoutCopy.Services), someOf(withoutCopy.Nodes), withoutCopy.Nodes[0])
+	withoutCopy.Message = fmt.Sprintf("No node that is up has a copy of the data of %s, so start %s again. If the machine is permanently lost, remove it with isonomia remove %s. "+
+		"After removing the node, you can import a dump or an archive, or start the service without data.", someOf(withoutCopy.Services), someOf(withoutCopy.Nodes), withoutCopy.Nodes[0])
 	return append(remedies, withoutCopy)
 }
 
@@ -244,7 +244,7 @@ func immovableRemedy(services []waitingService) Remedy {
 	for _, w := range services {
 		remedy.add(w)
 	}
-	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, or add a node that fits, or deploy with another placement.",
+	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, add a node that meets the service's requirements, or deploy with a different placement.",
 		someOf(remedy.Services), someOf(remedy.Nodes))
 	return remedy
 }
@@ -269,9 +269,9 @@ var nodeAdvice = []struct {
 	text   string
 }{
 	{RemedyTakeOver, "; to bring its services back, take over their data on another node"},
-	{RemedyRestore, "; to bring its services back, start it again, or restore their data from a copy that you choose"},
-	{RemedyStartNode, "; start it again, because no other node has the data of its services, or can run them"},
-	{RemedyWait, "; other nodes will take over its data automatically"},
+	{RemedyRestore, "; to bring its services back, start the node again, or restore their data from a snapshot or replica that you choose"},
+	{RemedyStartNode, "; start the node again, because no other node can run its services or has their data"},
+	{RemedyWait, "; other nodes will take over its services and their data automatically"},
 }
 
 // withAdvice adds to the problem of a node that is down what brings its services back.

@@ -67,7 +67,7 @@ func TestRemediesForADeadNode(t *testing.T) {
 		s.Down(primary)
 		return primary
 	}
-	const takeOver, startNode = "take over their data", "start it again, because"
+	const takeOver, startNode = "take over their data", "start the node again, because"
 	for _, test := range []struct {
 		name, model    string
 		dies           func(*scene) (node string)

@@ -26,13 +26,13 @@ type Lags map[string]Lag
 func ReplicaTrouble(s *state.State, replica state.Replica, lags Lags) string {
 	switch lag, observed := lags[replica.Node]; {
 	case s.Nodes.At(replica.Node).Down:
-		return "its node is down"
+		return "the replica's node is down"
 	case replica.Problem != "":
 		return replica.Problem
 	case replica.Difference == state.DifferenceFound:
-		return "its data differ from the primary's, and are being saved"
+		return "the replica's data differs from the primary's, and is being saved as snapshots"
 	case observed && !lag.Streaming && replica.Status != state.Async:
-		return "it does not stream"
+		return "the replica is not receiving changes from the primary"
 	}
 	return ""
 }
@@ -47,17 +47,17 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	case heir.Node == "":
 		return "no replica is in sync", false
 	case heir.Unproven:
-		return "the replica on " + name + " may lack " + plan.WriteNoun(component) + "s", false
+		return "the replica on " + name + " may be missing recent " + plan.WriteNoun(component) + "s", false
 	case s.Nodes.At(heir.Node).Down:
 		return "the replica that is in sync is on " + name + ", which is down too", false
 	case heir.Problem == reconcile.Unconfirmed:
-		return "the replica on " + name + " has been down since it was last known to be in sync, so only you may promote it", false
+		return "the replica on " + name + " has been down since it was last known to be in sync, so Isonomia does not promote it automatically", false
 	case heir.Problem != "":
-		return "the replica that is in sync, on " + name + ", fails too", false
+		return "the replica that is in sync, on " + name + ", is failing too", false
 	case !s.PolicyOf(component).FailsOver():
-		return "the replica on " + name + " is in sync, but the model leaves its promotion to you", false
+		return "the replica on " + name + " is in sync, but automatic failover is turned off, so you must promote the replica yourself", false
 	}
-	return "a replica is in sync, and is promoted when the primary's lease is over", true
+	return "a replica is in sync, and will be promoted when the old primary's lease (its permission to run) has expired", true
 }
 
 // checkReplicas examines the server of which r is the wanted instance.
@@ -76,17 +76,17 @@ func (e *examination) checkReplicas(r *state.Instance) {
 	for _, replica := range all.Replicas {
 		if node := e.s.Nodes.At(replica.Node); replica.Problem != "" && replica.Problem != reconcile.Unconfirmed && !node.Down {
 			e.add(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: logsHint(r.InstanceSpec, node.Name),
-				Message: withReason("the replica of "+r.Service+" on "+node.Name+" fails", replica.Problem)})
+				Message: withReason("the replica of "+r.Service+" on "+node.Name+" is failing", replica.Problem)})
 		}
 	}
 	for _, id := range e.seen.MisplacedReplicas[r.CustodyKey()] {
 		name := e.s.NodeName(id)
 		e.add(Problem{Code: ReplicaMisplaced, System: r.System, Service: r.Service, Node: name, Hint: "isonomia plan",
-			Message: fmt.Sprintf("the model keeps %s off the worker %s, which has a replica until another node has one in sync", r.Service, name)})
+			Message: fmt.Sprintf("the placement rules do not allow the data of %s on the worker node %s, but that node keeps its replica until another node has a replica in sync", r.Service, name)})
 	}
 	if stale := types.CollationUses(e.s.Nodes.At(all.Primary).Attributes)[r.CustodyKey()].Stale; stale != "" {
 		e.add(Problem{Code: CollationChanged, System: r.System, Service: r.Service, Hint: "isonomia exec " + r.Service,
-			Message: withReason(r.Service+" now sorts texts with another version of a library, so indexes may miss rows until REINDEX and a REFRESH of the collation's version", stale)})
+			Message: withReason(r.Service+" now sorts text with a different version of a collation library, so queries that use an index may miss rows until you run REINDEX and REFRESH the collation's version", stale)})
 	}
 	e.checkLostCommits(r)
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
@@ -126,7 +126,7 @@ func (e *examination) checkStoppedServer(r *state.Instance) {
 		code = Unprotected
 	}
 	e.add(Problem{Code: code, System: r.System, Service: r.Service, Hint: "isonomia start " + r.Service,
-		Message: fmt.Sprintf("%s has %d of %d replicas in sync: none is made while it is stopped", r.Service, ready, wanted)})
+		Message: fmt.Sprintf("%s has %d of %d replicas in sync: no new replica is created while the service is stopped", r.Service, ready, wanted)})
 }
 
 // failingPrimary says why a primary that cannot commit is not replaced, with the command that does it.
@@ -136,17 +136,17 @@ func failingPrimary(s *state.State, r *state.Instance) Problem {
 	outlook, hint := "", "isonomia promote "+r.Service
 	switch reachable := heir.HasAll() && !s.Nodes.At(heir.Node).Down; {
 	case reconcile.MayDepose(s, r.CustodyKey()):
-		outlook, hint = "a replica takes its place", "isonomia events"
+		outlook, hint = "a replica will be promoted in its place", "isonomia events"
 	case reachable && slices.Contains(all.Suspects, heir.Node):
-		outlook = "it has just failed on " + other + " too, so it stays"
+		outlook = "the primary has just failed on " + other + " too, so Isonomia does not promote that node's replica automatically"
 	case reachable && !s.PolicyOf(r.CustodyKey()).FailsOver():
-		outlook = "the model leaves the promotion of the replica on " + other + " to you"
+		outlook = "automatic failover is turned off, so you must promote the replica on " + other + " yourself"
 	case reachable:
-		outlook, hint = "the replica on "+other+" has trouble of its own", hint+" --dry-run"
+		outlook, hint = "the replica on "+other+" has a problem too", hint+" --dry-run"
 	case reconcile.WaitsForAReplica(all):
-		outlook, hint = "start "+cmp.Or(other, "that node")+", or go on without what it has", hint+" --to "+node+" --dry-run"
+		outlook, hint = "start "+cmp.Or(other, "that node")+", or continue without the changes that only its replica has", hint+" --to "+node+" --dry-run"
 	default:
-		outlook, hint = "no replica in sync is up", logsHint(r.InstanceSpec, node)
+		outlook, hint = "no running replica is in sync", logsHint(r.InstanceSpec, node)
 	}
 	return Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: hint,
 		Message: withReason("the primary of "+r.Service+" on "+node+" cannot "+plan.WriteNoun(r.CustodyKey()), all.Failure) + "; " + outlook}
@@ -157,7 +157,7 @@ func (e *examination) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
 			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
-				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s had them, and is kept as snapshot %d", r.Service, plan.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
+				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s still had those changes, and its data is kept as snapshot %d", r.Service, plan.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
 			return
 		}
 	}
@@ -186,11 +186,11 @@ func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 		p.Message = held
 	case r.IsMirror():
 		p.Code = Unprotected
-		p.Message = "the mirror could not take over if " + e.s.NodeName(r.Node) + " failed"
+		p.Message = "the mirror has no replica in sync that could take over if " + e.s.NodeName(r.Node) + " failed"
 	case ready > 0:
 		p.Code, p.Message = ReplicasMissing, fmt.Sprintf("%s has %d of %d replicas in sync", r.Service, ready, policy.Replicas)
 	case policy.Strict && !slices.ContainsFunc(all.Nodes(state.CatchingUp, state.Sync), confirms):
-		p.Code, p.Message = WritesBlocked, "the commits of "+r.Service+" wait for a replica (strict = true)"
+		p.Code, p.Message = WritesBlocked, "the commits of "+r.Service+" wait for a replica, because strict = true is set"
 	default:
 		p.Code, p.Message = Unprotected, "no replica could take over "+r.Service+" if "+e.s.NodeName(r.Node)+" failed"
 	}
@@ -218,12 +218,12 @@ func (e *examination) replicaGaps(r state.Instance, all state.Replication, wante
 		case e.s.Nodes.At(replica.Node).Down:
 			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers, node: replica.Node})
 		case replica.Problem != "":
-			gaps = append(gaps, gap{why: "on " + name + " it fails", hint: logs, node: replica.Node})
+			gaps = append(gaps, gap{why: "the replica on " + name + " is failing", hint: logs, node: replica.Node})
 		case trouble == "" && replica.Status == state.Sync:
 			ready++
 		default:
 			progress, _ := e.copying(r, replica.Node)
-			gaps = append(gaps, gap{why: "on " + name + " " + cmp.Or(trouble, progress, "it is not in sync yet"), hint: logs, expected: true})
+			gaps = append(gaps, gap{why: "on " + name + ", " + cmp.Or(trouble, progress, "the replica is not in sync yet"), hint: logs, expected: true})
 		}
 	}
 	if len(all.Replicas) < wanted {
@@ -232,9 +232,9 @@ func (e *examination) replicaGaps(r state.Instance, all state.Replication, wante
 			gaps = append(gaps, gap{why: why, hint: seeMembers})
 		}
 		if e.members() <= wanted {
-			gaps = append(gaps, gap{why: fmt.Sprintf("it needs %d nodes, and the cluster has %d", wanted+1, e.members()), hint: seeMembers})
+			gaps = append(gaps, gap{why: fmt.Sprintf("the primary and its replicas need %d nodes, and the cluster has %d", wanted+1, e.members()), hint: seeMembers})
 		} else if len(obstacles) == 0 {
-			gaps = append(gaps, gap{why: "no node is chosen yet", hint: "isonomia events", expected: true})
+			gaps = append(gaps, gap{why: "no node has been chosen for the replica yet", hint: "isonomia events", expected: true})
 		}
 	}
 	return ready, gaps

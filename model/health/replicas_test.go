@@ -30,9 +30,9 @@ func TestReplicaProblems(t *testing.T) {
 		"just deployed": {one, func(*scene) {}, ""},
 		"none wanted":   {"", later, ""},
 		"in sync":       {one, func(s *scene) { s.Sync("n2"); later(s) }, ""},
-		"slow":          {one, later, "unprotected: on n2 it is not in sync yet"},
+		"slow":          {one, later, "unprotected: on n2, the replica is not in sync yet"},
 		"one of two":    {"replicas = 2", syncedUntil("n3"), "replicas_missing: n3 is down"},
-		"few nodes":     {"replicas = 3", func(s *scene) { s.Sync("n2"); s.Sync("n3") }, "replicas_missing: it needs 4 nodes, and the cluster has 3"},
+		"few nodes":     {"replicas = 3", func(s *scene) { s.Sync("n2"); s.Sync("n3") }, "replicas_missing: the primary and its replicas need 4 nodes, and the cluster has 3"},
 		"replica dead":  {one, syncedUntil("n2"), "unprotected: n2 is down"},
 		"strict":        {strict, syncedUntil("n2"), "writes_blocked: n2 is down"},
 		"strict, just failed over": {strict, func(s *scene) {
@@ -41,9 +41,9 @@ func TestReplicaProblems(t *testing.T) {
 			s.Must(state.RemoveNode{ID: "id-n1"})
 			s.repair()
 			s.Decide()
-		}, "writes_blocked: on n3 it is not in sync yet"},
+		}, "writes_blocked: on n3, the replica is not in sync yet"},
 		"stopped":               {strict, func(s *scene) { s.Sync("n2"); stop(s) }, ""},
-		"stopped, replica dead": {strict, func(s *scene) { s.Sync("n2"); stop(s); s.Down("n2") }, "unprotected: none is made while it is stopped"},
+		"stopped, replica dead": {strict, func(s *scene) { s.Sync("n2"); stop(s); s.Down("n2") }, "unprotected: no new replica is created while the service is stopped"},
 		"only its agent dead": {strict, func(s *scene) {
 			syncedUntil("n2")(s)
 			s.seen.Lags = map[string]Lags{modeltest.Server: {"id-n2": {Streaming: true}}}
@@ -51,24 +51,24 @@ func TestReplicaProblems(t *testing.T) {
 		"disk full": {one, func(s *scene) {
 			s.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Problem: "no space"})
 		},
-			"unprotected: on n2 it fails, replica_failing: no space"},
+			"unprotected: the replica on n2 is failing, replica_failing: no space"},
 		"other collation": {"", func(s *scene) {
 			s.Announce(types.AttrPostgreSQL, "15::"+types.FormatCollationUses(map[string]types.CollationUse{modeltest.Server: {Stale: "by_name in db"}}), "n1")
 		}, "collation_changed: by_name in db"},
-		"deposal":     {one, func(s *scene) { s.Sync("n2"); s.FailPrimary("") }, "primary_failing: it fails; a replica takes its place"},
-		"fails alone": {one, func(s *scene) { s.FailPrimary("") }, "primary_failing: it fails; no replica in sync is up"},
-		"behind":      {one, func(s *scene) { s.FailPrimary("n2"); s.Down("n2") }, "primary_failing: it fails; start n2, or go on without what it has"},
+		"deposal":     {one, func(s *scene) { s.Sync("n2"); s.FailPrimary("") }, "primary_failing: it fails; a replica will be promoted in its place"},
+		"fails alone": {one, func(s *scene) { s.FailPrimary("") }, "primary_failing: it fails; no running replica is in sync"},
+		"behind":      {one, func(s *scene) { s.FailPrimary("n2"); s.Down("n2") }, "primary_failing: it fails; start n2, or continue without the changes that only its replica has"},
 		"had more": {"", func(s *scene) {
 
 			s.Must(state.TakeSnapshot{Foreign: true, Epoch: s.S.Nodes.At("id-n2").Epoch,
 				Snapshot: state.Snapshot{System: "default", Service: "pg", Container: types.PostgreSQLServer, ID: "x", Stray: true, Why: reconcile.HadMore, Node: "id-n2"}})
 
 		},
-			"commits_lost: the replica on n2 had them, and is kept as snapshot 1"},
+			"commits_lost: the replica on n2 still had those changes, and its data is kept as snapshot 1"},
 		"failover":  {one, syncedUntil("n1"), ""},
 		"too early": {one, func(s *scene) { s.Down("n1") }, "failover_blocked: no replica is in sync"},
 		"never": {one + "\nstate { take_over = \"never\" }", syncedUntil("n1"),
-			"failover_blocked: the replica on n2 is in sync, but the model leaves its promotion to you"},
+			"failover_blocked: the replica on n2 is in sync, but automatic failover is turned off, so you must promote the replica yourself"},
 	} {
 		s := &scene{modeltest.NewReplicated(t, k.model), Observations{Now: modeltest.Epoch, Leader: "id-n3", Systems: map[string]Wanted{"default": {}}}}
 		k.happen(s)

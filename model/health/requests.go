@@ -49,21 +49,21 @@ func (e *examination) checkVisitors(system, service, host string, periods, ofThi
 	lockedOut := badRun(ofThisVersion, Tally.lockedOut)
 	switch inVain := hanging.Unanswered + hanging.Refused; {
 	case hanging.lasts(failingPeriods) && inVain >= minFailures:
-		p.Message = fmt.Sprintf("visitors of %s get no answer from %s: %d requests have waited in vain in the last %v", host, service, inVain, hanging.age)
+		p.Message = fmt.Sprintf("clients of %s get no answer from %s: %d requests went unanswered in the last %v", host, service, inVain, hanging.age)
 		p.Message += e.relief(p, hanging.Plus(slow.Tally))
 		p.timesOut = true
 	case failing.periods >= failingPeriods && failing.MayBeFailing():
-		p.Message = fmt.Sprintf("visitors of %s get errors from %s: %d of %d requests have failed in the last %v", host, service, failing.errors(), failing.Requests, failing.age)
+		p.Message = fmt.Sprintf("clients of %s get errors from %s: %d of %d requests have failed in the last %v", host, service, failing.errors(), failing.Requests, failing.age)
 		if failing.share() < outageShare {
 			p.Severity = Warning
 		}
 	case lockedOut.lasts(failingPeriods) && lockedOut.NoVerdict >= minFailures:
-		p.Message = fmt.Sprintf("visitors of %s are locked out of %s: its login service has failed for %d requests in the last %v; check that service, and its port in forward_auth",
+		p.Message = fmt.Sprintf("clients of %s are locked out of %s: the login service has failed for %d requests in the last %v; check the login service, and its port in forward_auth",
 			host, service, lockedOut.NoVerdict, lockedOut.age)
 		p.Hint = "isonomia ingress log --status 503"
 	case slow.lasts(slowPeriods) && slow.delayed() >= minFailures:
 		p.Code = SiteSlow
-		p.Message = fmt.Sprintf("%s is slow: in the last %v, of the requests to %s %s", host, slow.age, service, slow.describeDelays())
+		p.Message = fmt.Sprintf("%s is slow: in the last %v, of the requests to the service %s, %s", host, slow.age, service, slow.describeDelays())
 		p.Message += e.largestBehind(p) + e.relief(p, slow.Tally)
 		p.Hint = fmt.Sprint("isonomia ingress log --slower-than ", SlowAfter)
 		p.timesOut = true
@@ -82,8 +82,8 @@ func (t Tally) describeDelays() string {
 	}
 	tell(t.Slow, fmt.Sprint("took over ", SlowAfter))
 	tell(t.Unanswered, "got no answer")
-	tell(t.Refused, "got 503 for lack of room")
-	tell(t.prompt(), "had a prompt answer")
+	tell(t.Refused, "got status 503 because too many requests were waiting")
+	tell(t.prompt(), "were answered promptly")
 	return strings.Join(parts, ", ")
 }
 
@@ -100,13 +100,13 @@ func (e *examination) relief(p Problem, t Tally) string {
 	}
 	switch {
 	case t.SlowUploads > 0 && unbuffered:
-		return "; slow uploads occupy it: set buffer_uploads in its ingress"
+		return "; slow uploads keep the service busy: set buffer_uploads in its ingress"
 	case e.hasGreedyNeighbour(p): // the problem of its node has the remedy
 	case t.Slow > 0 && unbounded:
-		return "; if they queue up in it, set max_requests in its ingress to twice the requests that it can work on at once; " +
-			"if they are meant to wait, give their path an idle_timeout of 10m"
+		return "; if requests queue up inside the service, set max_requests in its ingress to twice the number of requests that the service can handle at the same time; " +
+			"if the requests are meant to wait (long polling), give their path an idle_timeout of 10m"
 	case t.Refused > 0 && t.worked() > 0 && !unbounded:
-		return "; give it more instances, or more workers and a higher max_requests"
+		return "; give the service more instances, or more worker processes and a higher max_requests"
 	}
 	return ""
 }

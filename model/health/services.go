@@ -61,10 +61,10 @@ func (e *examination) checkDeployment(system string, lastChange time.Time) {
 	case in.Outcome == state.Stuck:
 		g, _ := e.s.Generation(system, sys.Generation)
 		e.add(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
-			Message: fmt.Sprintf("generation %d is stuck: %s", sys.Generation, in.Reason)})
+			Message: fmt.Sprintf("the deployment of generation %d is stuck: %s", sys.Generation, in.Reason)})
 	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > stalledAfter:
 		e.add(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
-			Message: fmt.Sprintf("generation %d makes no progress: %s", sys.Generation, waits)})
+			Message: fmt.Sprintf("the deployment of generation %d makes no progress: %s", sys.Generation, waits)})
 	}
 }
 
@@ -167,11 +167,11 @@ func (e *examination) checkService(system, service string, wanted Wanted) {
 	p := Problem{Code: ServiceUnavailable, System: system, Service: service, Since: gaps[0].since, Hint: gaps[0].hint}
 	switch {
 	case n.Ready > 0:
-		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances", service, n.Ready, n.Wanted)
+		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances available", service, n.Ready, n.Wanted)
 	case slices.ContainsFunc(gaps, func(g gap) bool { return !g.waiting }):
-		p.Message = "no instance of " + service + " is known to serve"
+		p.Message = service + " appears to be down"
 	default:
-		p.Code, p.Message = ServiceWaiting, service+" waits"
+		p.Code, p.Message = ServiceWaiting, service+" waits to be started"
 	}
 	p.Message = withReason(p.Message, reasons(gaps))
 	e.add(p)
@@ -191,14 +191,14 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
 		return gap{why: name + " does not answer" + e.caveat(r), hint: seeMembers}, true
 	case runs && !observed && leaderless:
-		return gap{why: name + " has not seen it running", hint: logs}, true
+		return gap{why: name + " has not reported the service as running", hint: logs}, true
 	case runs && observed && !seen.Done && (!seen.Running || seen.Unhealthy):
-		return gap{why: "on " + name + " it is degraded", hint: logs}, true
+		return gap{why: "the instance on " + name + " is unhealthy or not running", hint: logs}, true
 	case r.Phase == state.Sleeping && r.Called: // a client waits
 	case r.Answers() || r.Serves():
 		return gap{}, false
 	}
-	g = gap{why: fmt.Sprintf("on %s it is %s", name, r.Phase), since: r.At, hint: logs}
+	g = gap{why: fmt.Sprintf("the instance on %s is %s", name, r.Phase), since: r.At, hint: logs}
 	if r.Phase == state.Failed {
 		return g, true
 	}
@@ -215,7 +215,7 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 
 func (e *examination) caveat(r state.Instance) string {
 	if mayRunOn(e.s, r) {
-		return " (it may still be running there)"
+		return " (the service may still be running on that node)"
 	}
 	return ""
 }
@@ -227,14 +227,14 @@ func mayRunOn(s *state.State, r state.Instance) bool {
 
 // unplaced explains the instances that have no node.
 func (e *examination) unplaced(system, service string, wanted Wanted) gap {
-	g := gap{why: "no node that is left may take it", hint: seeMembers, waiting: true}
+	g := gap{why: "none of the remaining nodes can run the service", hint: seeMembers, waiting: true}
 	if why := wanted.unplaced[service]; why != "" {
 		g.why += " (" + why + ")"
 	}
 	g.since, g.node = e.lastDropped(system, service)
 	for _, other := range wanted.needs[service] {
 		if !isPlaced(e.s, system, other) {
-			g.why, g.needs = "it needs "+other+", which has no node", append(g.needs, other)
+			g.why, g.needs = "the service needs "+other+", which is not placed on any node", append(g.needs, other)
 		}
 	}
 	return g

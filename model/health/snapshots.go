@@ -61,9 +61,9 @@ func (e *examination) verificationProblem(r state.Instance) Problem {
 	case v.Verdict != state.VerdictUntried:
 		return Problem{}
 	case !plan.Verifiable(snap.Type):
-		return Problem{Code: SnapshotUnverifiable, Message: withReason("the snapshots of "+r.Service+" are not verified", v.Reason), Hint: "isonomia snapshots " + r.Service}
+		return Problem{Code: SnapshotUnverifiable, Message: withReason("the snapshots of "+r.Service+" are not verified by test restores", v.Reason), Hint: "isonomia snapshots " + r.Service}
 	}
-	p := Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified", v.Reason), Hint: "isonomia check --restore"}
+	p := Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified by a test restore", v.Reason), Hint: "isonomia check --restore"}
 	if snap.SecondCopy {
 		p.Severity = Info
 	}

@@ -48,8 +48,8 @@ const (
 
 // remedies are for a service that is the largest consumer.
 var remedies = map[Resource]string{
-	Memory:    "if it leaks, limit its memory; if it needs that much, reserve it, so that others give way",
-	Processor: "limit its cores (cpus in a Compose file), or move it",
+	Memory:    "if that service leaks memory, set a memory limit; if the service needs that much, reserve the memory, so that other services are killed first when memory runs out",
+	Processor: "limit that service's CPU cores (cpus in a Compose file), or move the service to another node",
 }
 
 // of returns the share in which work has waited for a resource, and whether that is too much.
@@ -117,7 +117,7 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	var signs []string
 	if wasItsLastWord := n.Down && r == Memory && span > 0; span >= starvedAfter || wasItsLastWord {
 		p.Since = heard.At.Add(-span)
-		signs = append(signs, fmt.Sprintf("work waits for it %.0f%% of the time", 100*share))
+		signs = append(signs, fmt.Sprintf("processes wait for this resource %.0f%% of the time", 100*share))
 	}
 	hasOtherCause := func(k Kill) bool { return k.Limit > 0 || k.Victim.Work != ServiceWork }
 	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= killMatters {
@@ -131,7 +131,7 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	}
 	isStolen := r == Processor && heard.Stalls[0].Steal >= heavySteal
 	if isStolen {
-		signs = append(signs, fmt.Sprintf("its host gives %.0f%% to other machines (steal)", 100*heard.Stalls[0].Steal))
+		signs = append(signs, fmt.Sprintf("the hypervisor gives %.0f%% of the CPU time to other virtual machines (steal)", 100*heard.Stalls[0].Steal))
 	}
 	if largest.amount(r) > 0 {
 		signs = append(signs, "the largest consumer is "+largest.label()+", with "+heard.describeUse(largest, r))
@@ -143,10 +143,10 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	if r != Memory && (!isHogged || span < hoggedAfter) {
 		p.Severity = Info
 	}
-	lacks := map[Resource]string{Memory: "memory", Processor: "processor time", Disk: "disk speed"}[r]
+	lacks := map[Resource]string{Memory: "memory", Processor: "CPU time", Disk: "disk throughput"}[r]
 	what := n.Name + " is short of " + lacks
 	if n.Down {
-		what = n.Name + " is down, and was short of " + lacks + " when it was last heard"
+		what = n.Name + " is down, and was short of " + lacks + " at the time of its last report"
 	}
 	p.Message = withReason(what, strings.Join(signs, "; "))
 	e.add(p)
@@ -167,7 +167,7 @@ func (e *examination) checkMemoryLimits(n state.Node, heard HeardPressure) {
 			continue
 		}
 		e.add(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: seeTop,
-			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: processes were killed %d times; raise the limit, or run fewer workers",
+			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: processes were killed %d times; raise the limit, or run fewer worker processes",
 				id.Service, n.Name, diskSize(all[0].Limit), len(all))})
 	}
 }

@@ -37,7 +37,7 @@ func floatingProblem(s *state.State, system string, in state.Ingress, ip string)
 		return Problem{Message: "is not in use: an admin has not allowed it for this system", Hint: "isonomia addresses add " + ip + " --floating"}
 	}
 	if o, taken := serving.AddressObstacle(s, a.Node, ip, state.ObstacleAddressTaken); taken {
-		return Problem{Message: "is another machine's: " + o.Detail + " answers for it", Hint: "isonomia addresses"}
+		return Problem{Message: "is in use by another machine: " + o.Detail + " answers for that address", Hint: "isonomia addresses"}
 	}
 	if a.Fault.Reason != "" {
 		p := Problem{Message: fmt.Sprintf("cannot be moved to %s: %s", s.NodeName(a.Node), a.Fault.Reason), Since: a.Fault.Since, Hint: "isonomia events"}
@@ -57,7 +57,7 @@ func floatingProblem(s *state.State, system string, in state.Ingress, ip string)
 	if len(unable) == 0 {
 		return Problem{}
 	}
-	return Problem{Message: "is on no node that can serve: " + reasons(unable), Hint: "isonomia addresses"}
+	return Problem{Message: "is not assigned to any node that can serve clients: " + reasons(unable), Hint: "isonomia addresses"}
 }
 
 func (e *examination) checkRecords(k serving.Kept) {
@@ -70,23 +70,23 @@ func (e *examination) checkRecords(k serving.Kept) {
 	case len(k.Eligible(e.s)) == 0 && len(k.Ingress.Floating) == 0:
 		p.Message, p.Hint = fmt.Sprintf("%s gets no DNS records: none of its nodes has an IP address that may be published", k.Host), "isonomia addresses add --help"
 	case records.Fault.Reason != "":
-		p.Message, p.Since = fmt.Sprintf("the DNS records of %s cannot follow its nodes: %s", k.Host, records.Fault.Reason), records.Fault.Since
+		p.Message, p.Since = fmt.Sprintf("the DNS records of %s cannot be updated to point to its nodes: %s", k.Host, records.Fault.Reason), records.Fault.Since
 	case len(foreign) == 0, k.FollowsKeptHost(e.s):
 		return
 	case unstated != "":
 		p.Code = DNSRecordsForeign
 		p.Hint = fmt.Sprintf("isonomia addresses add %s --on %s", unstated, e.s.NodeName(node))
-		p.Message = fmt.Sprintf("%s leads to %s, where %s answers; that record follows the node once an admin has confirmed the address", k.Host, unstated, e.s.NodeName(node))
+		p.Message = fmt.Sprintf("%s leads to %s, where node %s answers; the cluster will manage that DNS record once an admin has confirmed that the address belongs to the node", k.Host, unstated, e.s.NodeName(node))
 	case len(irreplaceable) > 0:
 		p.Code = DNSRecordsForeign
 		p.Hint = "isonomia addresses add --help"
-		p.Message = fmt.Sprintf("%s leads to %s, and the cluster knows no public address of that kind for its nodes: state theirs before you adopt the host", k.Host, someOf(irreplaceable))
+		p.Message = fmt.Sprintf("%s leads to %s, and the cluster knows no public address of that IP version for its nodes: add the nodes' public addresses before you let the cluster manage (adopt) the host's DNS records", k.Host, someOf(irreplaceable))
 	case len(own) == 0:
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
-		p.Message = fmt.Sprintf("%s leads to %s and not to the cluster, which replaces such records only when asked", k.Host, someOf(foreign))
+		p.Message = fmt.Sprintf("%s leads to %s and not to the cluster; Isonomia replaces DNS records that it did not create only when you ask it to", k.Host, someOf(foreign))
 	default:
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
-		p.Message = fmt.Sprintf("%s also leads to %s, which the cluster does not know and cannot watch", k.Host, someOf(foreign))
+		p.Message = fmt.Sprintf("%s also leads to %s, which is not the address of a known node, so the cluster cannot check whether clients are served there", k.Host, someOf(foreign))
 	}
 	e.add(p)
 }

@@ -60,17 +60,17 @@ func TestSteeringProblems(t *testing.T) {
 		want    string
 	}{
 		{keptRecords, func(*scene) {}, ""},
-		{keptRecords, func(s *scene) { s.lists(down) }, "warning dns_update_failing the DNS records of shop.test cannot follow its nodes: the provider is down"},
+		{keptRecords, func(s *scene) { s.lists(down) }, "warning dns_update_failing the DNS records of shop.test cannot be updated to point to its nodes: the provider is down"},
 		{keptRecords, func(s *scene) { s.lists(state.ProviderFault{}, "old.example") }, "warning dns_records_foreign shop.test leads to old.example, and the cluster knows no public address"},
 		{keptRecords, func(s *scene) { s.lists(state.ProviderFault{}, "10.9.9.9") }, "warning dns_records_foreign shop.test leads to 10.9.9.9 and not to the cluster"},
 		{keptRecords, func(s *scene) { s.lists(state.ProviderFault{}, "10.0.0.1", "10.9.9.9") }, "warning dns_records_foreign shop.test also leads to 10.9.9.9"},
 		{floatingOne, func(*scene) {}, ""},
 		{floatingOne, unable("id-n1"), ""},
-		{floatingOne, unable("id-n1", "id-n2", "id-n3"), "critical floating_address_failing the floating address 10.0.0.50 of shop.test is on no node that can serve: on n1, no interface"},
+		{floatingOne, unable("id-n1", "id-n2", "id-n3"), "critical floating_address_failing the floating address 10.0.0.50 of shop.test is not assigned to any node that can serve clients: on n1, no interface"},
 		{floatingOne, func(s *scene) { s.floats(state.Address{Floating: &state.Floating{Systems: []string{"other"}}}) }, "an admin has not allowed it"},
 		{floatingOne, func(s *scene) {
 			s.reports("id-n3", state.Obstacle{Kind: state.ObstacleAddressTaken, Host: floatingIP, Detail: "02:00:00:00:00:09"})
-		}, "02:00:00:00:00:09 answers for it"},
+		}, "02:00:00:00:00:09 answers for that address"},
 		{floatingOne, func(s *scene) { s.floats(state.Address{Node: "id-n2", Routed: "id-n3", Floating: hook, Fault: down}) }, "warning floating_address_failing"},
 		{floatingOne, func(s *scene) { s.floats(state.Address{Node: "id-n2", Floating: hook, Fault: down}) }, "critical floating_address_failing"},
 	} {
@@ -106,11 +106,11 @@ func TestForecastFollowsSteering(t *testing.T) {
 		drained, quorum bool
 		want            string
 	}{
-		{keptRecords, down, quorum, "the DNS records of shop.test would leave n3; some visitors would try there first for up to 1m"},
-		{keptRecords, down, noQuorum, "some visitors of shop.test would get no answer"},
+		{keptRecords, down, quorum, "the DNS records of shop.test would stop pointing to n3; some clients would still try the old address first for up to 1m"},
+		{keptRecords, down, noQuorum, "some clients of shop.test would get no answer"},
 		{keptRecords, drain, quorum, ""},
 		{floatingOne, down, quorum, "the floating address 10.0.0.50 of shop.test would move from n3 to n1"},
-		{floatingOne, down, noQuorum, "visitors would lose shop.test"},
+		{floatingOne, down, noQuorum, "clients could no longer reach shop.test"},
 		{floatingOne, drain, quorum, "the floating address 10.0.0.50 of shop.test would move from n3 to n1"},
 	} {
 		s := steered(t, test.ingress)

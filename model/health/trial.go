@@ -116,9 +116,9 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 	if answer.Reception == Served || answer.Reception == NotAsked || answer.Reception == Silent && !worse { // a first page may be slow
 		return Verdict{}
 	}
-	why := fmt.Sprintf("it answers GET %s%s with %s", v.Host, v.Path, answer.Text)
+	why := fmt.Sprintf("the new version answers GET %s%s with %s", v.Host, v.Path, answer.Text)
 	if deaf {
-		why = fmt.Sprintf("the ingress of %s cannot reach it: %s; have it listen on all addresses, not only on 127.0.0.1", v.Host, answer.Text)
+		why = fmt.Sprintf("the ingress of %s cannot reach the new instance: %s; configure the application to listen on all addresses, not only on 127.0.0.1", v.Host, answer.Text)
 	}
 	if !worse {
 		return Verdict{Patience: WarningPatience, Why: why}
@@ -128,7 +128,7 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 		verdict.Patience = min(verdict.Patience, errorPatience)
 	}
 	if !deaf {
-		verdict.Why += ", and the version before with " + before.Text
+		verdict.Why += ", but the previous version answered with " + before.Text
 	}
 	return verdict
 }
@@ -177,7 +177,7 @@ func JudgeRequests(own, all []Tally) string {
 	if !during.MayBeFailing() || before.Requests < minFailures || !during.exceeds(max(before.unservedShare(), last.unservedShare())) {
 		return ""
 	}
-	return fmt.Sprintf("%d of its %d requests have failed, and %d of the %d before it", during.Failed, during.Requests, before.Failed, before.Requests)
+	return fmt.Sprintf("%d of the new version's %d requests have failed, compared with %d of %d requests before the update", during.Failed, during.Requests, before.Failed, before.Requests)
 }
 
 // unservedShare also counts those whom an overloaded predecessor has left without an answer.

@@ -43,7 +43,7 @@ func (e *examination) checkDoor(system, host string, door serving.Door) {
 	if !found.Lasts || slices.ContainsFunc(e.found, func(p Problem) bool { return p.Code == PortClosed && p.System == system && p.Subject == subject }) {
 		return
 	}
-	message := fmt.Sprintf("other nodes get no connection to %s at %s, so visitors of %s may not either; open port %d in the firewalls of its provider and of %s",
+	message := fmt.Sprintf("other nodes cannot connect to %s at %s, so clients of %s may be blocked too; open port %d in the firewall of your hosting provider and in the firewall of %s",
 		node, subject, host, door.Address.Port(), node)
 	if command := OpenPortCommand(e.seen.Proxies[door.Node].Firewall, fmt.Sprintf("%d/tcp", door.Address.Port())); command != "" {
 		message += ": " + command
