@@ -80,7 +80,7 @@ type Visitable interface {
 }
 
 // ErrNotRunning says that there is no process to visit.
-var ErrNotRunning = errors.New("it does not run")
+var ErrNotRunning = errors.New("the instance is not running")
 
 // UnreachableError says that a visit got no connection.
 type UnreachableError struct{ Err error }

@@ -17,7 +17,7 @@ type PortTakenError struct {
 }
 
 func (e *PortTakenError) Error() string {
-	who := "a process that cannot be seen from here"
+	who := "a process that the agent cannot see"
 	if e.PID != 0 {
 		who = fmt.Sprintf("pid %d (%s)", e.PID, e.Program)
 	}
@@ -108,5 +108,5 @@ type LostError struct {
 }
 
 func (e *LostError) Error() string {
-	return fmt.Sprintf("the state of %s is lost: %s; isonomia restore %[1]s brings a snapshot back", e.Service, e.What)
+	return fmt.Sprintf("the state of %s is lost: %s; isonomia restore %[1]s restores the data from a snapshot", e.Service, e.What)
 }

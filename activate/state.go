@@ -88,7 +88,7 @@ type Payload struct {
 }
 
 // ErrBusy is wrapped by the error of a Dump that gave way to the application's locks. A later one may succeed.
-var ErrBusy = errors.New("the snapshot gave way to the application")
+var ErrBusy = errors.New("the snapshot was abandoned to avoid blocking the application")
 
 // ErrUntried is wrapped by the error of a load that says nothing about its payload: this node lacks a program, space or memory.
 var ErrUntried = errors.New("could not try")
@@ -108,7 +108,7 @@ type NotGarbageError struct {
 }
 
 func (e *NotGarbageError) Error() string {
-	return fmt.Sprintf("delete the state of %q: %s", e.Service, e.Reason)
+	return fmt.Sprintf("delete the data of %q: %s", e.Service, e.Reason)
 }
 
 // FactsError lists the differences between a state and the facts of its dump.

@@ -47,7 +47,7 @@ func advertised(cfg Config, local net.Addr) (string, error) {
 	}
 	u, ok := local.(*net.UDPAddr)
 	if !ok {
-		return "", fmt.Errorf("advertise: the socket has no UDP address but %v", local)
+		return "", fmt.Errorf("choose the address to advertise: the socket's address %v is not a UDP address", local)
 	}
 	port := strconv.Itoa(u.Port)
 	switch {

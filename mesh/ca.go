@@ -66,7 +66,7 @@ func ParseCA(certDER, keyDER []byte) (*CA, error) {
 	}
 	key, ok := k.(*ecdsa.PrivateKey)
 	if !ok || !cert.IsCA || !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, errors.New("parse CA: the key is not the certificate's")
+		return nil, errors.New("parse CA: the key does not match the certificate")
 	}
 	return &CA{Cert: cert, Key: key}, nil
 }
@@ -139,7 +139,7 @@ func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) 
 			return id, nil
 		}
 	}
-	return "", fmt.Errorf("verify certificate of %q: it names another node", id)
+	return "", fmt.Errorf("verify certificate of %q: the certificate is for another node", id)
 }
 
 // trustAnchor returns a CA's certificate as valid now. Earlier releases gave it ten years from the founder's clock, right or

@@ -72,10 +72,10 @@ func explainReach(addr string, err error, now time.Time) error {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		e.reason = fmt.Sprintf("%s answers, but its certificate is valid from %s to %s, and this machine's clock shows %s", target,
 			invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
-		e.hint = "Compare date -u on both machines, and set the wrong clock: timedatectl set-ntp true. If both are right, try another node."
+		e.hint = "Compare date -u on both machines, and correct the clock that is wrong: timedatectl set-ntp true. If both clocks are right, try another node."
 	case errors.Is(err, syscall.ECONNREFUSED):
 		e.reason = target + " is closed: the packets are refused"
-		e.hint = "Check that the agent runs there, that its --bind has this address and port, and that no firewall rejects UDP."
+		e.hint = "Check that the agent runs on that machine, that its --bind has this address and port, and that no firewall rejects UDP."
 	case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
 		e.reason = "there is no route to " + target
 		e.hint = "Check the address and this machine's network: ip route get " + host + ". Both machines need IPv4, or both IPv6."
@@ -87,7 +87,7 @@ func explainReach(addr string, err error, now time.Time) error {
 		e.hint = "Allow outgoing UDP to port " + port + "."
 	case timedOut(err):
 		e.reason = "no answer from " + target
-		e.hint = "Open UDP port " + port + " (not TCP) in the firewalls and security groups on the way. Check the address, and that the agent runs there."
+		e.hint = "Open UDP port " + port + " (not TCP) in the firewalls and security groups between the machines. Check the address, and that the agent runs on that machine."
 	default:
 		return err
 	}

@@ -21,19 +21,19 @@ var (
 	// ErrUnauthorized: one side does not accept the other as a member.
 	ErrUnauthorized = errors.New("not accepted as a member")
 	// ErrUnknownPerson: a worker carries nothing for that key, or a manager has refused it during the handshake.
-	ErrUnknownPerson = errors.New("it knows no person with this key")
+	ErrUnknownPerson = errors.New("the node knows no user with this key")
 	// ErrImpostor: a different node answered at the address.
-	ErrImpostor = errors.New("another node answers there")
+	ErrImpostor = errors.New("another node answers at that address")
 	// ErrUnknownNode: no address is known for the id.
-	ErrUnknownNode = errors.New("no address is known")
+	ErrUnknownNode = errors.New("no address is known for the node")
 	// ErrNotServed: the peer has no listener for the protocol at the moment.
-	ErrNotServed = errors.New("protocol is not served there")
+	ErrNotServed = errors.New("the other node does not serve this protocol")
 	// ErrBusy: the peer's listener has too many streams waiting.
 	ErrBusy = errors.New("too busy")
 	// ErrReset: the peer reset the stream, or the connection broke.
 	ErrReset = errors.New("connection lost")
 	// ErrSelf: the address or id is this node's own.
-	ErrSelf = errors.New("that is this node itself")
+	ErrSelf = errors.New("the target is this node itself")
 )
 
 // Refused is the error of a join request that the server received and rejected. Code is for programs, Message for
@@ -93,7 +93,7 @@ func resetError(se *quic.StreamError) error {
 	case streamBusy:
 		return ErrBusy
 	case streamBadProto:
-		return fmt.Errorf("%w: the peer does not know it", ErrNotServed)
+		return fmt.Errorf("%w: the protocol is unknown to that node", ErrNotServed)
 	}
 	return fmt.Errorf("%w: closed by the peer", ErrReset)
 }

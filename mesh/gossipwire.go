@@ -96,13 +96,13 @@ func checkPart(b []byte) error {
 		return checkNode(alive.Vsn, alive.Meta)
 	case msgUser:
 		if kind := serfMsg(body[0]); kind != serfLeave && kind != serfJoin {
-			return fmt.Errorf("a message of serf of kind %d", kind)
+			return fmt.Errorf("unexpected Serf message of kind %d", kind)
 		}
 		return checkMsgpack(body[1:])
 	case msgCompound:
 		return checkCompound(int(body[0]), body[1:])
 	default:
-		return fmt.Errorf("a message of kind %d in a datagram", kind)
+		return fmt.Errorf("unexpected gossip message of kind %d in a datagram", kind)
 	}
 }
 
@@ -136,7 +136,7 @@ func checkStreamMessage(b []byte) error {
 	case msgPushPull:
 		return checkPushPull(body)
 	default:
-		return fmt.Errorf("a message of kind %d on a stream", kind)
+		return fmt.Errorf("unexpected gossip message of kind %d on a stream", kind)
 	}
 }
 
@@ -161,7 +161,7 @@ func checkPushPull(b []byte) error {
 	}
 	ofSerf := b[decoder.NumBytesRead():]
 	if len(ofSerf) < 2 || len(ofSerf) != head.UserStateLen {
-		return fmt.Errorf("serf's state has %d bytes, and %d are announced", len(ofSerf), head.UserStateLen)
+		return fmt.Errorf("the Serf state has %d bytes, but its header announces %d", len(ofSerf), head.UserStateLen)
 	}
 	return codec.NewDecoderBytes(ofSerf[1:], &msgpack).Decode(new(wireSerfState))
 }

@@ -75,11 +75,11 @@ func LoadIdentityFile(path string) (*Identity, error) {
 	}
 	// Windows has no modes: there the access list of the user's profile protects the key.
 	if fi, err := os.Stat(path); err == nil && fi.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
-		return nil, fmt.Errorf("load identity %q: others may read it (mode %v); run chmod 600 on it, or, if the key may have leaked, remove it and join as a new node", path, fi.Mode().Perm())
+		return nil, fmt.Errorf("load identity %q: other users may read the file (mode %v); run chmod 600 on it, or, if the key may have leaked, remove the file and join as a new node", path, fi.Mode().Perm())
 	}
 	id, err := parseIdentity(data)
 	if err != nil {
-		return nil, fmt.Errorf("load identity %q: damaged: %w; restore it, or remove it and join as a new node", path, err)
+		return nil, fmt.Errorf("load identity %q: damaged: %w; restore the file, or remove it and join as a new node", path, err)
 	}
 	return id, nil
 }
@@ -183,7 +183,7 @@ func (id *Identity) Open(info string, sealed []byte) ([]byte, error) {
 	}
 	out, err := hpke.Open(sk, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(info), sealed)
 	if err != nil {
-		return nil, fmt.Errorf("open %q: not sealed to this node, or damaged: %w", info, err)
+		return nil, fmt.Errorf("open %q: not encrypted for this node, or damaged: %w", info, err)
 	}
 	return out, nil
 }

@@ -21,7 +21,7 @@ import (
 // deadline in ctx it takes at most 20 s.
 func Join(ctx context.Context, addr string, id *Identity, caFingerprint string, request []byte) (reply []byte, err error) {
 	if len(request) > joinLimit {
-		return nil, fmt.Errorf("join %q: a request of %d bytes, the limit is %d", addr, len(request), joinLimit)
+		return nil, fmt.Errorf("join %q: the request has %d bytes, but the limit is %d", addr, len(request), joinLimit)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc

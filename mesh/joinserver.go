@@ -31,7 +31,7 @@ const (
 
 // serveJoin answers one request on a connection of an unknown key.
 func (m *Mesh) serveJoin(ctx context.Context, qc *quic.Conn) {
-	leave := m.strangers.enter(qc.RemoteAddr(), func() { _ = qc.CloseWithError(connBusy, "others want to join") })
+	leave := m.strangers.enter(qc.RemoteAddr(), func() { _ = qc.CloseWithError(connBusy, "other machines are waiting to join") })
 	defer leave()
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -82,7 +82,7 @@ func (m *Mesh) joinInTurn(ctx context.Context, pub ed25519.PublicKey, request []
 		defer func() { <-m.joins }()
 		return m.callJoin(ctx, pub, request)
 	case <-ctx.Done():
-		return nil, &Refused{Code: CodeBusy, Message: "too many machines join at once", Retry: true}
+		return nil, &Refused{Code: CodeBusy, Message: "too many machines are joining at the same time", Retry: true}
 	}
 }
 

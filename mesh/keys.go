@@ -14,7 +14,7 @@ const (
 
 func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	if len(keys) > maxGossipKeys {
-		return nil, fmt.Errorf("gossip keys: %d, the limit is %d", len(keys), maxGossipKeys)
+		return nil, fmt.Errorf("there are %d gossip keys, but the limit is %d", len(keys), maxGossipKeys)
 	}
 	for _, k := range keys {
 		if len(k) != gossipKeySize {

@@ -245,7 +245,7 @@ func (m *Mesh) maintain(ctx context.Context) {
 func (m *Mesh) save() {
 	if r, dirty := m.table.unsaved(); dirty {
 		if err := savePeers(m.cfg.Dir, r); err != nil {
-			m.log.Warn("peers file not written", "error", err)
+			m.log.Warn("cannot write the file with the addresses of the other nodes", "error", err)
 		}
 	}
 }
@@ -258,7 +258,7 @@ func (m *Mesh) followAddress() {
 	}
 	m.log.Info("own address changed", "from", m.gossip.address(), "to", addr)
 	if err := m.noteAddress(addr); err != nil {
-		m.log.Warn("address file not written", "error", err)
+		m.log.Warn("cannot write the file with this node's address", "error", err)
 	}
 	if err := m.gossip.setAddr(addr); err != nil {
 		m.log.Debug("address not announced", "error", err)

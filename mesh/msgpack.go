@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	errCutShort = errors.New("a message is cut short")
+	errCutShort = errors.New("a gossip message is truncated")
 	msgpack     codec.MsgpackHandle
 )
 
@@ -31,7 +31,7 @@ func checkMsgpack(b []byte) error {
 		case c >= 0xdc: // head of an array or map
 			skip = 2 << (c % 2)
 		default:
-			return fmt.Errorf("a value of msgpack's type %#x", c)
+			return fmt.Errorf("unexpected value of msgpack type %#x", c)
 		}
 		if b = b[1:]; lengthBytes > len(b) {
 			return errCutShort

@@ -162,7 +162,7 @@ func TestIdentityFile(t *testing.T) {
 	if err := errors.Join(os.WriteFile(path, whole, 0o600), os.Chmod(path, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LoadIdentity(dir); err == nil || !strings.Contains(err.Error(), "others may read it") {
+	if _, err := LoadIdentity(dir); err == nil || !strings.Contains(err.Error(), "other users may read the file") {
 		t.Errorf("readable by others: %v", err)
 	}
 }

@@ -77,7 +77,7 @@ func parsePeers(data []byte) (peersRecord, error) {
 			return peersRecord{}, fmt.Errorf("parse peers: line %d: %w", lines+2, err)
 		}
 	}
-	return peersRecord{}, errors.New("parse peers: cut short")
+	return peersRecord{}, errors.New("parse peers: the file is truncated")
 }
 
 func (r *peersRecord) add(f []string) error {
@@ -87,7 +87,7 @@ func (r *peersRecord) add(f []string) error {
 		return checkAddr(f[1])
 	case len(f) >= 2 && len(f) <= 2+maxAddrs && f[0] == "node" && len(r.Peers) < maxPeers:
 		if !validID(f[1]) {
-			return fmt.Errorf("%q is no node id", f[1])
+			return fmt.Errorf("%q is not a node id", f[1])
 		}
 		for _, a := range f[2:] {
 			if err := checkAddr(a); err != nil {

@@ -43,7 +43,7 @@ type Way struct {
 }
 
 // ErrNoNode means that another program answers at an address.
-var ErrNoNode = errors.New("the program that answers is not a node")
+var ErrNoNode = errors.New("the program that answers is not an Isonomia node")
 
 // Survey tests the way to HOST:PORT. A small MTU is no error. See Hint for errors other than ErrNoNode.
 func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {

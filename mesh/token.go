@@ -35,7 +35,7 @@ const (
 // Errors of ParseToken.
 var (
 	ErrNotToken     = errors.New("not a join token (it begins with \"iso2.\")")
-	ErrTokenDamaged = errors.New("the token is incomplete or mistyped: copy it whole")
+	ErrTokenDamaged = errors.New("the token is incomplete or mistyped: copy the whole token")
 )
 
 // NewToken makes a random token for the CA with that fingerprint.
@@ -78,7 +78,7 @@ func ParseToken(s string) (Token, error) {
 		return Token{}, fmt.Errorf("%w: its secret is not %d bytes", ErrTokenDamaged, secretBytes)
 	}
 	if !validID(f[1]) || f[2] == "" {
-		return Token{}, fmt.Errorf("%w: its fields are not a token's", ErrTokenDamaged)
+		return Token{}, fmt.Errorf("%w: its fields are invalid", ErrTokenDamaged)
 	}
 	return Token{CAFingerprint: f[1], ID: f[2], Secret: secret, Sent: sent}, nil
 }

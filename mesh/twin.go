@@ -106,7 +106,7 @@ func (m *Mesh) dialSelf(ctx context.Context, to netip.AddrPort) (*quic.Conn, err
 func (m *Mesh) isSelf(cs tls.ConnectionState) error {
 	pub, err := peerKey(cs.PeerCertificates)
 	if err == nil && NodeID(pub) != m.id.ID {
-		err = errors.New("that is another node")
+		err = errors.New("another node answers at that address")
 	}
 	return err
 }
@@ -115,7 +115,7 @@ func (m *Mesh) isSelf(cs tls.ConnectionState) error {
 func (m *Mesh) serveSelf(ctx context.Context, qc *quic.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, twinTimeout)
 	defer cancel()
-	m.log.Warn("a copy of this node was started, and is refused: its machine has this node's key", "address", qc.RemoteAddr())
+	m.log.Warn("refused another machine that has this node's key: a copy of this node was started", "address", qc.RemoteAddr())
 	if m.cfg.OnCopy != nil {
 		m.cfg.OnCopy(qc.RemoteAddr().String())
 	}

@@ -22,7 +22,7 @@ func isDamage(err error) bool {
 // also tells the next Open to ignore the copy in the pack.
 func (ps *packs) setAside(id ID, l loc, stored []byte, why error) error {
 	cerr := &CorruptError{ID: id, Where: filepath.Base(ps.packPath(l.pack, ".pack")), Reason: why.Error()}
-	ps.log.Error("damaged object moved aside", "object", id.String(), "pack", l.pack, "reason", why)
+	ps.log.Error("damaged object moved aside in the node's store", "object", id.String(), "pack", l.pack, "reason", why)
 	ps.w.mu.Lock()
 	defer ps.w.mu.Unlock()
 	ps.mu.Lock()
@@ -39,7 +39,7 @@ func (ps *packs) setAside(id ID, l loc, stored []byte, why error) error {
 		return cerr
 	}
 	if err := disk.WriteFile(ps.disk, path, stored); err != nil {
-		ps.log.Warn("damaged object could not be kept", "path", path, "error", err)
+		ps.log.Warn("cannot keep a copy of a damaged object from the node's store", "path", path, "error", err)
 	}
 	return cerr
 }

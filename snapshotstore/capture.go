@@ -103,7 +103,7 @@ func (c *Capture) finish(ctx context.Context) (StateInfo, error) {
 		return StateInfo{}, err
 	}
 	if !c.put.s.hasContentOr(ctx, found.Top, c.put.opts.elsewhere()) {
-		return StateInfo{}, cmp.Or(ctx.Err(), fmt.Errorf("the store has lost a part of it meanwhile, so take it again: %w", ErrMissing))
+		return StateInfo{}, cmp.Or(ctx.Err(), fmt.Errorf("the node's store lost part of the snapshot while it was being taken, so take the snapshot again: %w", ErrMissing))
 	}
 	return c.put.root(ctx, found)
 }

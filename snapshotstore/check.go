@@ -60,7 +60,7 @@ func (ps *packs) check(ctx context.Context, num uint32, objects []indexed) ([]Pr
 	f, size, err := openSized(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if ps.has(num) {
-			return []Problem{{Where: where, What: "the file is gone"}}, nil
+			return []Problem{{Where: where, What: "the file is missing"}}, nil
 		}
 		return nil, nil
 	}

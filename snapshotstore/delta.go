@@ -22,7 +22,7 @@ const (
 )
 
 // ErrNoDeltas means that a source runs an older version that cannot send deltas.
-var ErrNoDeltas = errors.New("can not send deltas")
+var ErrNoDeltas = errors.New("the source cannot send deltas")
 
 // ErrWants means that a request for objects is malformed.
 var ErrWants = errors.New("bad request for objects")
@@ -129,7 +129,7 @@ func (c *deltaCodec) decode(stored []byte) ([]byte, storedInfo, error) {
 	}
 	plain, err := c.dec.DecodeAll(payload, make([]byte, 0, info.plain))
 	if err == nil && len(plain) != info.plain {
-		err = fmt.Errorf("%d bytes where %d were announced", len(plain), info.plain)
+		err = fmt.Errorf("the object has %d bytes, but its header announces %d", len(plain), info.plain)
 	}
 	return plain, info, err
 }

@@ -8,10 +8,10 @@ import (
 // Reasons that callers may test for, with errors.Is.
 var (
 	ErrMissing  = errors.New("object is not in the store")
-	ErrInUse    = errors.New("store is in use by another process")
-	ErrReadOnly = errors.New("store is open for reading only")
+	ErrInUse    = errors.New("the node's store is in use by another process")
+	ErrReadOnly = errors.New("the node's store is open for reading only")
 	ErrClosed   = errors.New("store is closed")
-	ErrNoKey    = errors.New("the store has no key for the object")
+	ErrNoKey    = errors.New("the node's store has no encryption key for the object")
 	ErrFormat   = errors.New("unknown store format")
 )
 

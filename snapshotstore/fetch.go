@@ -27,7 +27,7 @@ const (
 var ErrStalled = errors.New("sends nothing")
 
 // errLying means that a source sent objects that do not match their IDs or the request.
-var errLying = errors.New("sends wrong objects, or some that were not asked for")
+var errLying = errors.New("the source sends wrong objects, or objects that were not requested")
 
 // Source provides objects. It is usually another node.
 type Source interface {

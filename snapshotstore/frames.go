@@ -36,7 +36,7 @@ func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
 			return err
 		}
 		if len(f.Stored) > MaxStored {
-			return fmt.Errorf("write object %s: %d bytes, at most %d", f.ID, len(f.Stored), MaxStored)
+			return fmt.Errorf("write object %s: %d bytes, but the limit is %d", f.ID, len(f.Stored), MaxStored)
 		}
 		if err := out.Write(f.ID, f.Stored); err != nil {
 			return err
@@ -105,7 +105,7 @@ func (fr *frameReader) next() (f Frame, end bool, err error) {
 	case frameEnd:
 		n, err := fr.uint32()
 		if err == nil && n != fr.count {
-			err = fmt.Errorf("%w: %d frames where %d were sent", ErrFrames, fr.count, n)
+			err = fmt.Errorf("%w: %d frames arrived, but %d were sent", ErrFrames, fr.count, n)
 		}
 		return Frame{}, err == nil, err
 	case frameMissing, frameObject:
@@ -130,7 +130,7 @@ func (fr *frameReader) object() ([]byte, error) {
 		return nil, err
 	}
 	if n < storedHeader || n > MaxStored {
-		return nil, fmt.Errorf("%w: an object of %d bytes", ErrFrames, n)
+		return nil, fmt.Errorf("%w: an object has the invalid size of %d bytes", ErrFrames, n)
 	}
 	if cap(fr.stored) < int(n) {
 		fr.stored = make([]byte, MaxStored)

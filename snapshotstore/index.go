@@ -86,7 +86,7 @@ func (x *index) err() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err := cmp.Or(x.hash.Err(), x.entries.Err(), x.ticks.Err()); err != nil {
-		return fmt.Errorf("the index of the store is lost; check the disk, and restart the agent to rebuild it: %w", err)
+		return fmt.Errorf("the index of the node's store is lost; check the disk, and restart the agent to rebuild the index: %w", err)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (ps *packs) load() error {
 	for _, f := range files {
 		num, state, ok := parsePackName(f.Name())
 		if !ok {
-			ps.log.Warn("unknown file in the store", "name", f.Name())
+			ps.log.Warn("unknown file in the node's store", "name", f.Name())
 			continue
 		}
 		byState[state] = append(byState[state], num)
@@ -80,7 +80,7 @@ func (ps *packs) loadSealed(num uint32) error {
 	p := &pack{num: num, size: size, sealed: true}
 	entries, created, err := readIndex(f, size)
 	if err != nil {
-		ps.log.Error("pack read without its index", "pack", num, "error", err)
+		ps.log.Error("the index of a pack file in the node's store is unreadable, so the pack file was scanned instead", "pack", num, "error", err)
 		entries, _ = scanRecords(f, size, ps.goodRecord)
 		p.suspect = true
 		created = 0

@@ -74,13 +74,13 @@ func parseStored(stored []byte, codecs ...byte) (storedInfo, []byte, error) {
 	case info.naming > KeyedNaming:
 		return info, nil, fmt.Errorf("unknown naming %d", info.naming)
 	case key != 0:
-		return info, nil, fmt.Errorf("encrypted with key %d, which is not here", key)
+		return info, nil, fmt.Errorf("encrypted with key %d, which this node does not have", key)
 	case plain > tree.MaxObject:
 		return info, nil, fmt.Errorf("plain length %d exceeds %d", plain, tree.MaxObject)
 	case info.codec == codecRaw && len(payload) != int(plain):
-		return info, nil, fmt.Errorf("%d bytes where %d were announced", len(payload), plain)
+		return info, nil, fmt.Errorf("the object has %d bytes, but its header announces %d", len(payload), plain)
 	case info.codec != codecRaw && len(payload) >= int(plain):
-		return info, nil, fmt.Errorf("compressed form is not smaller")
+		return info, nil, fmt.Errorf("the object's compressed form is not smaller than its content")
 	}
 	info.plain = int(plain)
 	return info, payload, nil
@@ -101,7 +101,7 @@ func (c *codec) decode(stored []byte, in *tree.Scratch) ([]byte, storedInfo, err
 		return nil, info, err
 	}
 	if len(plain) != info.plain {
-		return nil, info, fmt.Errorf("%d bytes where %d were announced", len(plain), info.plain)
+		return nil, info, fmt.Errorf("the object has %d bytes, but its header announces %d", len(plain), info.plain)
 	}
 	return plain, info, nil
 }

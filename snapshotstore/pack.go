@@ -23,7 +23,7 @@ const (
 	packTrailer  = 4 + 32 + 8
 )
 
-var errPack = errors.New("index or trailer is damaged")
+var errPack = errors.New("the pack file's index or trailer is damaged")
 
 // packEntry is where in a pack a stored object is.
 type packEntry struct {
@@ -72,15 +72,15 @@ func recordSum(head, stored []byte) uint32 {
 // parseRecord checks a whole record and returns what it holds.
 func parseRecord(record []byte) (id ID, stored []byte, err error) {
 	if len(record) < recordHeader {
-		return ID{}, nil, fmt.Errorf("%w: only %d bytes of a record", errDamaged, len(record))
+		return ID{}, nil, fmt.Errorf("%w: the record has only %d bytes", errDamaged, len(record))
 	}
 	copy(id[:], record)
 	stored = record[recordHeader:]
 	switch {
 	case int64(binary.LittleEndian.Uint32(record[32:])) != int64(len(stored)):
-		return id, stored, fmt.Errorf("%w: length of its record", errDamaged)
+		return id, stored, fmt.Errorf("%w: the record's length is wrong", errDamaged)
 	case binary.LittleEndian.Uint32(record[36:]) != recordSum(record, stored):
-		return id, stored, fmt.Errorf("%w: checksum of its record", errDamaged)
+		return id, stored, fmt.Errorf("%w: the record's checksum is wrong", errDamaged)
 	}
 	return id, stored, nil
 }

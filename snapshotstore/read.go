@@ -77,7 +77,7 @@ func (ps *packs) read(id ID, in *tree.Scratch) (stored, plain []byte, err error)
 		}
 		return nil, nil, ps.setAside(id, l, stored, err)
 	}
-	return nil, nil, fmt.Errorf("read object %s: its pack is gone: %w", id, err)
+	return nil, nil, fmt.Errorf("read object %s: its pack file is missing: %w", id, err)
 }
 
 // pathLocked returns the file of a pack. The caller holds the mutex.

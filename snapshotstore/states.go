@@ -166,7 +166,7 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions, els
 	}
 	if err = o.end(err); err == nil && scan.Next != nil {
 		if err := scan.Next.Commit(found.Cached); err != nil {
-			s.log.Warn("scan cache not written", "dir", dir, "error", err)
+			s.log.Warn("cannot write the scan cache, so the next snapshot may take longer", "dir", dir, "error", err)
 		}
 	}
 	return info, err
@@ -243,7 +243,7 @@ func (s *Store) putRoot(ctx context.Context, objects *tree.Writer, root *tree.Sn
 			return nil
 		}
 		if err != nil {
-			s.log.Warn("earlier snapshot not used", "root", id.String(), "error", err)
+			s.log.Warn("cannot use an earlier snapshot as the base of the new snapshot", "root", id.String(), "error", err)
 		}
 	}
 	info.Root, err = objects.Emit(root.Append(nil))
@@ -275,7 +275,7 @@ func (s *Store) openCacheIn(dir, kind, name string, key *tree.Key) *scancache.Ca
 	path := filepath.Join(cmp.Or(dir, filepath.Join(s.dir, "scans")), fmt.Sprintf("%s-%x", kind, id[:16]))
 	c, err := scancache.Open(s.disk, path, key)
 	if err != nil {
-		s.log.Warn("scan cache not used", "path", path, "error", err)
+		s.log.Warn("cannot use the scan cache, so this snapshot may take longer", "path", path, "error", err)
 	}
 	return c
 }

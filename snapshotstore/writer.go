@@ -270,7 +270,7 @@ func (o *operation) end(err error) error {
 	o.packs.w.mu.Lock()
 	defer o.packs.w.mu.Unlock()
 	if o.packs.w.failed != o.failed {
-		return errors.New("sync pack: the disk failed, and some objects are lost: try again")
+		return errors.New("sync a pack file of the node's store: the disk failed, and some objects are lost: try again")
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func Run(atOnce int, argv []string) error {
 	f := os.NewFile(socket, "socket")
 	l, err := net.FileListener(f)
 	if err != nil {
-		return fmt.Errorf("take over the socket that listens: %w", err)
+		return fmt.Errorf("take over the listening socket: %w", err)
 	}
 	f.Close()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)

@@ -875,7 +875,7 @@ func TestMoreKeepersThanPrograms(t *testing.T) {
 	b := newBench(t)
 	b.set(0, b.start("v1", 20001))
 	b.expect("v1")
-	if s := b.List()[0]; s.Way != Relay || !strings.Contains(s.Why, "no more programs") {
+	if s := b.List()[0]; s.Way != Relay || !strings.Contains(s.Why, "no more BPF programs") {
 		t.Fatalf("%+v", s)
 	}
 }

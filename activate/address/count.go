@@ -143,7 +143,7 @@ func eachSocket(pid int, f func(fd int, inode uint32) bool) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at the sockets of process %d: %w", pid, err)
+		return fmt.Errorf("list the sockets of process %d: %w", pid, err)
 	}
 	defer d.Close()
 	names, _ := d.Readdirnames(-1)

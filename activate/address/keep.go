@@ -55,7 +55,7 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 			flows = a.flows()
 		}
 		if n := len(a.slots) + a.relayed + flows; n > 0 {
-			busy = fmt.Sprintf("address %s holds or relays %d connections", a.spec.name(), n)
+			busy = fmt.Sprintf("address %s has %d connections that are waiting or being relayed", a.spec.name(), n)
 		}
 	}
 	open := func() {}
@@ -104,7 +104,7 @@ func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	}
 	l, ok := t.kernel.link.(interface{ FD() int })
 	if !ok {
-		return k, errors.New("the link of the BPF program has no descriptor")
+		return k, errors.New("the link of the BPF program has no file descriptor")
 	}
 	if k.Map, err = inherit(t.kernel.sockets.FD()); err != nil {
 		return k, err
@@ -219,7 +219,7 @@ func adoptDoor(fd int, s Spec) (*door, error) {
 	}
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
-		return nil, fmt.Errorf("descriptor %d is no TCP listener", fd)
+		return nil, fmt.Errorf("file descriptor %d is not a TCP listener", fd)
 	}
 	own := tcp.Addr().(*net.TCPAddr).AddrPort()
 	return &door{at: netip.AddrPortFrom(own.Addr().Unmap(), own.Port()), l: tcp, closed: make(chan struct{})}, nil

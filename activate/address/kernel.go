@@ -133,7 +133,7 @@ func (k *kernel) open() (err error) {
 	}()
 	sockets, err := ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia", Type: ebpf.SockHash, KeySize: uint32(len(key{})), ValueSize: 8, MaxEntries: maxLed})
 	if err != nil {
-		return fmt.Errorf("make a BPF map of sockets: %w", err)
+		return fmt.Errorf("create a BPF map of sockets: %w", err)
 	}
 	p, calls, err := load(sockets, 0)
 	if err != nil {
@@ -149,7 +149,7 @@ func (k *kernel) open() (err error) {
 	if err != nil {
 		calls.Close()
 		sockets.Close()
-		return fmt.Errorf("attach BPF at socket lookup: %w", err)
+		return fmt.Errorf("attach the BPF program for socket lookup: %w", err)
 	}
 	k.sockets, k.calls, k.err = sockets, calls, nil
 	return nil
@@ -163,13 +163,13 @@ func load(sockets *ebpf.Map, inherited int) (_ *ebpf.Program, calls *ebpf.Map, e
 		calls, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_calls", Type: ebpf.Hash, KeySize: 4, ValueSize: 8, MaxEntries: maxLed})
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a BPF map of calls: %w", err)
+		return nil, nil, fmt.Errorf("create a BPF map for counting connections: %w", err)
 	}
 	p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "isonomia", Type: ebpf.SkLookup, AttachType: ebpf.AttachSkLookup, License: "GPL",
 		Instructions: program(sockets, calls)})
 	if err != nil {
 		calls.Close()
-		return nil, nil, fmt.Errorf("load BPF at socket lookup: %w", err)
+		return nil, nil, fmt.Errorf("load the BPF program for socket lookup: %w", err)
 	}
 	return p, calls, nil
 }
@@ -223,11 +223,11 @@ func (k *kernel) forget(port uint16) {
 func explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM):
-		return errors.New("no right to load BPF programs: that takes root, or CAP_BPF and CAP_NET_ADMIN")
+		return errors.New("no permission to load BPF programs: that requires root, or CAP_BPF and CAP_NET_ADMIN")
 	case errors.Is(err, unix.E2BIG):
-		return errors.New("the kernel takes no more programs for this network namespace")
+		return errors.New("the kernel accepts no more BPF programs for this network namespace")
 	case errors.Is(err, ebpf.ErrNotSupported), errors.Is(err, unix.EINVAL):
-		return fmt.Errorf("the kernel has no BPF at socket lookup (Linux 5.9): %w", err)
+		return fmt.Errorf("the kernel does not support BPF programs for socket lookup, which need Linux 5.9: %w", err)
 	}
 	return err
 }
@@ -250,7 +250,7 @@ func (k *kernel) lead(at []netip.AddrPort, to []route, starts Starts) error {
 	if len(to) != before {
 		if err := k.calls.Put(widthKey(at[0].Port()), uint64(len(to))); err != nil {
 			k.empty(at, before, len(to))
-			return fmt.Errorf("spread connections in the kernel: %w", err)
+			return fmt.Errorf("set up load balancing of connections in the kernel: %w", err)
 		}
 	}
 	k.empty(at, len(to), before)
@@ -292,13 +292,13 @@ func (k *kernel) fill(at []netip.AddrPort, lane int, s socket, pids iter.Seq[int
 		return errors.New("the program listens with multipath TCP")
 	}
 	if err := k.calls.Update(callsKey(at[0].Port()), uint64(0), ebpf.UpdateNoExist); err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
-		return fmt.Errorf("count calls in the kernel: %w", err)
+		return fmt.Errorf("set up the counting of connections in the kernel: %w", err)
 	}
 	// The instance's accepted connections have the address's port. They must not prevent the keeper from binding that port again.
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 	for _, one := range at {
 		if err := k.sockets.Put(keyOf(one, lane), uint64(fd)); err != nil {
-			return fmt.Errorf("give the socket to the kernel: %w", err)
+			return fmt.Errorf("add the instance's listening socket to the BPF map: %w", err)
 		}
 	}
 	return nil
@@ -341,7 +341,7 @@ func (k *kernel) close() {
 
 // take duplicates a socket from one of the processes.
 func take(s socket, pids iter.Seq[int]) (fd int, err error) {
-	fd, err = -1, errors.New("none of the instance's processes has the socket")
+	fd, err = -1, errors.New("none of the instance's processes has the listening socket open")
 	for pid := range pids {
 		failed := eachSocket(pid, func(theirs int, inode uint32) bool {
 			if inode != s.inode {
@@ -369,7 +369,7 @@ func duplicate(pid, theirs int) (int, error) {
 	defer unix.Close(p)
 	fd, err := unix.PidfdGetfd(p, theirs, 0)
 	if err != nil {
-		return -1, fmt.Errorf("take a socket from process %d: %w", pid, err)
+		return -1, fmt.Errorf("duplicate a socket of process %d: %w", pid, err)
 	}
 	return fd, nil
 }

@@ -43,7 +43,7 @@ func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 		return nil
 	}
 	if group == nil {
-		return errors.New("map the program's fixed ports: this needs control groups of version 2, and the keeper cannot create any; keeper.log in the data directory says why")
+		return errors.New("map the program's fixed ports: this needs cgroup v2, and the keeper process cannot create cgroups; see keeper.log in the data directory for the reason")
 	}
 	g := giver{group: int(group.Fd())}
 	defer g.close()
@@ -84,7 +84,7 @@ func (g *giver) makeMaps() (err error) {
 		g.gets, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_gets", Type: ebpf.Hash, KeySize: 4, ValueSize: 4, MaxEntries: 2 * maxOwn})
 	}
 	if err != nil {
-		return fmt.Errorf("make a BPF map of port numbers: %w", err)
+		return fmt.Errorf("create a BPF map of port numbers: %w", err)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (g *giver) attach(typ ebpf.ProgramType, at ebpf.AttachType, code asm.Instru
 		p.Close()
 	}
 	if err != nil {
-		g.err = fmt.Errorf("map the program's fixed ports (BPF at bind, which needs root and Linux 5.8): %w", err)
+		g.err = fmt.Errorf("map the program's fixed ports (this uses a BPF program on bind, which needs root and Linux 5.8): %w", err)
 	}
 }
 

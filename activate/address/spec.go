@@ -67,7 +67,7 @@ func (s Spec) Check() error {
 	}
 	for _, t := range s.Targets {
 		if t.ID == "" || !isPort(t.Port) {
-			return fmt.Errorf("address %s: target %.80q with port %d", s.name(), t.ID, t.Port)
+			return fmt.Errorf("address %s: invalid target %.80q with port %d", s.name(), t.ID, t.Port)
 		}
 	}
 	return nil

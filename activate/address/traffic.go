@@ -124,7 +124,7 @@ func (c *traffic) open() error {
 		return c.err
 	}
 	if c.group == "" {
-		return errors.New("there are no control groups of version 2")
+		return errors.New("control groups of version 2 (cgroup v2) are not available")
 	}
 	made := [2]*ebpf.Map{}
 	var p *ebpf.Program

@@ -64,7 +64,7 @@ func become(peer unixnet.Peer) error {
 	_, _, _ = unix.RawSyscall(unix.SYS_SETRESGID, same, uintptr(peer.GID), same) // the library's calls would change all threads
 	_, _, _ = unix.RawSyscall(unix.SYS_SETRESUID, same, uintptr(peer.UID), same)
 	if err != nil || unix.Geteuid() != peer.UID || unix.Getegid() != peer.GID {
-		return fmt.Errorf("connect as user %d: only root can", peer.UID)
+		return fmt.Errorf("connect as user %d: only root can connect as another user", peer.UID)
 	}
 	return unix.Setfsuid(0)
 }

@@ -186,7 +186,7 @@ func (g *Group) Freeze(still bool) error {
 		case bytes.Contains(b, want):
 			return nil
 		case time.Now().After(give):
-			return fmt.Errorf("its processes did not freeze or resume in time: %s", bytes.Fields(b))
+			return fmt.Errorf("the service's processes did not freeze or resume in time: %s", bytes.Fields(b))
 		}
 		time.Sleep(wait)
 	}

@@ -97,7 +97,7 @@ func (g *Group) limit() error {
 			continue
 		}
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("make control group for %s: %w", c, err)
+			return fmt.Errorf("create a control group for %s: %w", c, err)
 		}
 	}
 	write := func(dir string, s setting) error {

@@ -30,7 +30,7 @@ func Closures(packages ...string) (dirs []string) {
 // EnterClosures moves the calling thread, for good, into a mount namespace that has the closures at /nix/store.
 func EnterClosures(dirs []string) error {
 	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("mount %s: the agent is not root, or may not mount: %w", storepath.Dir, err)
+		return fmt.Errorf("mount %s: the agent is not root, or may not mount file systems: %w", storepath.Dir, err)
 	}
 	return View{Closures: dirs}.mount()
 }

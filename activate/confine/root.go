@@ -56,7 +56,7 @@ func (r Root) Make(owner *os.File, u User) (ns *os.File, err error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the root directory of an image: %w", err)
+		return nil, fmt.Errorf("create the root directory of an image: %w", err)
 	}
 	return ns, nil
 }
@@ -165,7 +165,7 @@ func (b Bind) clone(attr uint64) (int, error) {
 	}
 	from, err := unix.Openat2(unix.AT_FDCWD, b.From, &how)
 	if errors.Is(err, unix.ELOOP) {
-		err = errors.New("the path has a symbolic link; use the real path instead")
+		err = errors.New("the path contains a symbolic link; use the real path instead")
 	}
 	if err != nil {
 		return -1, &fs.PathError{Op: "mount", Path: b.From, Err: err}
@@ -274,7 +274,7 @@ func pivot(root string) error {
 		err = unix.Chdir("/")
 	}
 	if err != nil {
-		return fmt.Errorf("leave the machine's root directory: %w", err)
+		return fmt.Errorf("detach the service from the machine's root directory: %w", err)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 		return s, fmt.Errorf("make mount points: %w", err)
 	}
 	if err := r.stageImage(s.Root, o); err != nil {
-		return s, fmt.Errorf("mount the image (that needs overlays of idmapped mounts, as since Linux 5.19, and %s on a file system such as ext4, xfs or btrfs): %w", r.Work, err)
+		return s, fmt.Errorf("mount the image (this needs overlays of idmapped mounts, available since Linux 5.19, and %s must be on a file system such as ext4, xfs or btrfs): %w", r.Work, err)
 	}
 	var err error
 	add := func(b Bind, ids *os.File) {

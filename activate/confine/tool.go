@@ -25,7 +25,7 @@ func CoverWithMemory(dir string) error {
 func (r Root) Become(owner *os.File, u User) error {
 	ns, err := r.build(owner, u)
 	if err != nil {
-		return fmt.Errorf("make the root directory of an image: %w", err)
+		return fmt.Errorf("create the root directory of an image: %w", err)
 	}
 	return errors.Join(ns.Close(), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 }

@@ -59,7 +59,7 @@ func (v View) mount() error {
 	}
 	if len(v.Closures) > 0 {
 		if err := mountStore(storepath.Dir, v.Closures); err != nil {
-			return fmt.Errorf("give the service its %s: %w", storepath.Dir, err)
+			return fmt.Errorf("mount %s for the service: %w", storepath.Dir, err)
 		}
 	}
 	if v.Tmp == "" {

@@ -8,6 +8,6 @@ import (
 
 // Confined adds what to do to the error of a package's SQL that lacked rights.
 func Confined(err error, database string) error {
-	return fmt.Errorf("%w; the package's SQL may change only database %q: remove what reaches beyond it (dump one database, without --create or --databases), or write %s = %q in the service's settings",
+	return fmt.Errorf("%w; the package's SQL may change only database %q: remove the statements that affect anything else (dump one database, without --create or --databases), or write %s = %q in the service's settings",
 		err, database, types.SQLRights, types.SQLServer)
 }

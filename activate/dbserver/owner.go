@@ -28,11 +28,11 @@ type ForeignError struct {
 
 func (e *ForeignError) Error() string {
 	if e.Owner == "" {
-		return fmt.Sprintf("database %q was on the server before: give the service another database name, or set adopt = true in its settings to use this one", e.Database)
+		return fmt.Sprintf("database %q was on the server before the service was deployed: give the service another database name, or set adopt = true in the service's settings to use the existing database", e.Database)
 	}
 	cluster, rest, _ := strings.Cut(e.Owner, "/")
 	system, service, _ := strings.Cut(rest, "/")
-	return fmt.Sprintf("database %q belongs to service %s of system %s, cluster %.8s: give this service another one, by the setting postgresqlDatabase or mysqlDatabase", e.Database, service, system, cluster)
+	return fmt.Sprintf("database %q belongs to service %s of system %s, cluster %.8s: give this service another database name with the setting postgresqlDatabase or mysqlDatabase", e.Database, service, system, cluster)
 }
 
 // Claim returns a *ForeignError if the instance may not change a database that has this mark. write reports whether the
@@ -56,7 +56,7 @@ func Claim(in activate.Instance, database, mark string, known bool) (write bool,
 
 // Kept returns the error for an attempt to replace an existing database that the service has not adopted yet.
 func Kept(database string) error {
-	return fmt.Errorf("database %q was on the server before, and is not replaced by the data of the service: drop it, or give it another name", database)
+	return fmt.Errorf("database %q was on the server before the service was deployed, so Isonomia does not replace it with the service's data: drop or rename that database", database)
 }
 
 // Digest returns a hash of facts.

@@ -68,7 +68,7 @@ func Serve(ctx context.Context, server runner.Command, ready, use func(context.C
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		stop(errors.Join(errors.New("the scratch server ended"), runner.Run(ctx, server)))
+		stop(errors.Join(errors.New("the scratch server (a temporary database server for test restores) exited"), runner.Run(ctx, server)))
 	}()
 	defer func() { stop(nil); <-ended }()
 
@@ -80,7 +80,7 @@ func Serve(ctx context.Context, server runner.Command, ready, use func(context.C
 	}
 	err := use(ctx)
 	if err != nil && ready(ctx) != nil {
-		return fmt.Errorf("%w: the scratch server stopped answering, perhaps for lack of memory: %w", activate.ErrUntried, err)
+		return fmt.Errorf("%w: the scratch server (a temporary database server for test restores) stopped answering, perhaps for lack of memory: %w", activate.ErrUntried, err)
 	}
 	return err
 }

@@ -110,7 +110,7 @@ func find(in activate.Instance) (string, error) {
 	if module == wrapper {
 		path := filepath.Join(in.Package, "bin", wrapper)
 		if !executable(path) {
-			return "", fmt.Errorf("its package has no program bin/%s", wrapper)
+			return "", fmt.Errorf("the service's package has no program bin/%s", wrapper)
 		}
 		return path, nil
 	}
@@ -120,7 +120,7 @@ func find(in activate.Instance) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no module %q in its package, nor in %s: isonomia module list shows the installed ones", module, strings.Join(Path(""), ":"))
+	return "", fmt.Errorf("there is no module %q in the service's package, nor in %s: isonomia module list shows the installed modules", module, strings.Join(Path(""), ":"))
 }
 
 // wrapper is Dysnomia's module for components that manage themselves. It only calls bin/wrapper of the package, so this
@@ -371,7 +371,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if w.hasGarbage() {
-		return fmt.Errorf("module %s has not deleted the state of %s: %s is still there", name(in), in.Service, w.garbage())
+		return fmt.Errorf("module %s has not deleted the data of %s: %s still exists", name(in), in.Service, w.garbage())
 	}
 	if err := statedir.Remove(in.StateDir); err != nil {
 		return err
@@ -417,7 +417,7 @@ func (w *work) snapshot(ctx context.Context) (string, error) {
 	}
 	links, _ := os.ReadDir(generations)
 	if len(links) == 0 {
-		return "", fmt.Errorf("module %s has left no snapshot: it may not support snapshots", name(w.in))
+		return "", fmt.Errorf("module %s wrote no snapshot: the module may not support snapshots", name(w.in))
 	}
 	slices.SortFunc(links, func(a, b fs.DirEntry) int { return number(a.Name()) - number(b.Name()) })
 	to, err := os.Readlink(filepath.Join(generations, links[len(links)-1].Name()))
@@ -450,7 +450,7 @@ func sane(dir string) error {
 		return nil
 	})
 	if err == nil && files == 0 {
-		err = errors.New("there is no file in it")
+		err = errors.New("it contains no file")
 	}
 	if err != nil {
 		return fmt.Errorf("the snapshot is not usable: %w", err)
@@ -466,7 +466,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, _ b
 	if known, err := m.Knows(in); err != nil {
 		return activate.Payload{}, err
 	} else if !known {
-		return activate.Payload{}, &activate.LostError{Service: in.Service, What: "this node has no record of it"}
+		return activate.Payload{}, &activate.LostError{Service: in.Service, What: "this node has no record of the service's data"}
 	}
 	w, err := begin(in)
 	if err != nil {
@@ -526,7 +526,7 @@ func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) err
 		err = statedir.Take(filepath.Join(dir, before.name), kept)
 	}
 	if err != nil && !unused {
-		return fmt.Errorf("keep the state of before: %w", err)
+		return fmt.Errorf("save the service's current data before the restore: %w", err)
 	}
 	id := p.Facts[factID]
 	if id == "" || id != filepath.Base(id) {

@@ -167,7 +167,7 @@ func TestSuccessIsNotBelieved(t *testing.T) {
 	}
 	contains(t, file, "second\n")
 	in.Settings["broken"] = "1"
-	if _, err := m.Dump(ctx, in, t.TempDir(), true); err == nil || !strings.Contains(err.Error(), "has left no snapshot") {
+	if _, err := m.Dump(ctx, in, t.TempDir(), true); err == nil || !strings.Contains(err.Error(), "wrote no snapshot") {
 		t.Errorf("a snapshot that is none: %v", err)
 	}
 	in.Settings["greeting"] = "wrong"
@@ -203,7 +203,7 @@ func TestUnused(t *testing.T) {
 	if err := errors.Join(os.WriteFile(file, nil, 0o644), other.Start(ctx, moved), other.Stop(ctx, moved)); err != nil {
 		t.Fatal(err)
 	}
-	if err := other.Load(ctx, moved, p); err == nil || !strings.Contains(err.Error(), "keep the state of before") {
+	if err := other.Load(ctx, moved, p); err == nil || !strings.Contains(err.Error(), "save the service's current data before the restore") {
 		t.Errorf("a state that was used, and cannot be saved, is replaced: %v", err)
 	}
 }
@@ -255,7 +255,7 @@ func TestWrapper(t *testing.T) {
 func TestWildModules(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ script, want string }{
-		"hangs":        {"sleep 1000 & sleep 1000", "module wild, operation activate: run wild: not done in time (1s)"},
+		"hangs":        {"sleep 1000 & sleep 1000", "module wild, operation activate: run wild: the program did not finish in time (1s)"},
 		"floods":       {"yes | head -c 50000000; exit 4", "module wild, operation activate: run wild: exit status 4: y"},
 		"says garbage": {`head -c 100000 /dev/urandom; printf '\033[2J\n'; exit 5`, "module wild, operation activate: run wild: exit status 5"},
 		"is killed":    {"kill -9 $$", "module wild, operation activate: run wild: signal: killed"},

@@ -62,7 +62,7 @@ func stateDirs(in activate.Instance) ([]string, error) {
 	}
 	for i, d := range dirs {
 		if dirs[i] = filepath.Clean(d); !filepath.IsLocal(d) || dirs[i] == "." {
-			return nil, fmt.Errorf("setting stateDirs: %q is not a path below the package", d)
+			return nil, fmt.Errorf("setting stateDirs: %q is not a path inside the package", d)
 		}
 	}
 	slices.Sort(dirs)
@@ -83,7 +83,7 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 		return err
 	}
 	if t := target(in); !filepath.IsAbs(t) {
-		return fmt.Errorf("setting targetDir: %q is not absolute", t)
+		return fmt.Errorf("setting targetDir: %q is not an absolute path", t)
 	}
 	return inTheWay(in)
 }
@@ -95,9 +95,9 @@ func inTheWay(in activate.Instance) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR) && statedir.Place(in.StateDir).IsAway():
 		return nil
 	case err != nil:
-		return fmt.Errorf("target %q: something is there: %w", target(in), err)
+		return fmt.Errorf("target %q: a file or directory is already there: %w", target(in), err)
 	case offMirror(to) != offMirror(view(in)):
-		return fmt.Errorf("target %q: a link to %q is there", target(in), to)
+		return fmt.Errorf("target %q: a symbolic link to %q is already there", target(in), to)
 	}
 	return nil
 }
@@ -347,7 +347,7 @@ func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payloa
 func noLinkAbove(root, dir string) error {
 	for above := filepath.Dir(dir); above != "."; above = filepath.Dir(above) {
 		if _, err := os.Readlink(filepath.Join(root, above)); err == nil {
-			return fmt.Errorf("%q is a symbolic link, and has to be the directory above %q", above, dir)
+			return fmt.Errorf("%q is a symbolic link, but must be a real directory because it is a parent of %q", above, dir)
 		}
 	}
 	return nil

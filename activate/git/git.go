@@ -265,7 +265,7 @@ func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 		// This check runs without a view: the view must not show the owner a directory that it cannot read anyway.
 		ask := runner.Command{Program: "ls", Args: []string{"--", fresh.view.Lent[other] + "/pack"}, User: w.owner.User()}
 		if err := runner.Run(ctx, ask); err != nil {
-			return fmt.Errorf("the repository borrows objects of another one (objects/info/alternates), which its owner cannot read: %w", err)
+			return fmt.Errorf("the repository borrows objects from another repository (objects/info/alternates), which its owner cannot read: %w", err)
 		}
 	}
 	if err := fresh.run(ctx, "repack", "-a", "-d", "--quiet"); err != nil {
@@ -342,7 +342,7 @@ func packsWhole(root *os.Root) error {
 			if err = nil; bytes.Equal(end, want) {
 				break
 			}
-			err = fmt.Errorf("pack %q does not end as its index says", filepath.Base(pack))
+			err = fmt.Errorf("the checksum at the end of pack %q does not match the pack's index", filepath.Base(pack))
 		}
 		if err != nil {
 			return err
@@ -389,7 +389,7 @@ func readRefs(root *os.Root) (string, error) {
 		if to, ok := strings.CutPrefix(text, "ref: "); ok {
 			symbolic[name] = to
 		} else if !objectName.MatchString(text) {
-			return fmt.Errorf("ref %q: %.100q is no object's name", name, text)
+			return fmt.Errorf("ref %q: %.100q is not a valid object name", name, text)
 		} else {
 			all[name] = text
 		}

@@ -140,7 +140,7 @@ func TestDumpFailures(t *testing.T) {
 		"cut":       `case "$*" in *for-each-ref*) ` + real + ` "$@" | head -c 50;; *) exec ` + real + ` "$@";; esac`,
 		"bad fsck":  `case "$*" in *fsck*) echo missing blob >&2; exit 2;; *) exec ` + real + ` "$@";; esac`,
 		"killed":    `case "$*" in *fsck*) kill -9 $$;; *) exec ` + real + ` "$@";; esac`,
-		"no object": `case "$*" in *for-each-ref*) ` + real + ` "$@"; exit 1;; *) exec ` + real + ` "$@";; esac`,
+		"not a valid object name": `case "$*" in *for-each-ref*) ` + real + ` "$@"; exit 1;; *) exec ` + real + ` "$@";; esac`,
 	} {
 		bad := in
 		bad.Settings = map[string]string{"gitPrograms": t.TempDir()}

@@ -68,9 +68,9 @@ func (m *Module) ours(in activate.Instance) (there bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("target %s: something is there: %w", path, err)
+		return false, fmt.Errorf("target %s: a file or directory is already there: %w", path, err)
 	case filepath.Dir(to) != filepath.Dir(in.Package) && in.Package != "":
-		return false, fmt.Errorf("target %s: a link to %q is there", path, to)
+		return false, fmt.Errorf("target %s: a symbolic link to %q is already there", path, to)
 	}
 	return true, nil
 }
@@ -78,7 +78,7 @@ func (m *Module) ours(in activate.Instance) (there bool, err error) {
 // Prepare checks that nothing is in the way.
 func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	if t := m.target(in); !filepath.IsAbs(t) {
-		return fmt.Errorf("setting targetDir: %q is not absolute", t)
+		return fmt.Errorf("setting targetDir: %q is not an absolute path", t)
 	}
 	if there, err := m.ours(in); err != nil || !there {
 		return err
@@ -91,7 +91,7 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	for _, e := range all {
 		if other := e.Instance(); other.System != in.System {
 			if theirs, err := os.Lstat(m.target(other)); err == nil && os.SameFile(link, theirs) {
-				return fmt.Errorf("target %s: system %s uses it already", m.target(in), other.System)
+				return fmt.Errorf("target %s: system %s already uses this path", m.target(in), other.System)
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if err := m.link(in).Set(in.Package); err != nil {
-		return fmt.Errorf("show the files of %q: %w", in.Service, err)
+		return fmt.Errorf("link the files of %q to their target directory: %w", in.Service, err)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func TestTargetOfAnotherSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	in.ID, in.System, in.Package = "n1/b", "other", t.TempDir()
-	if err := m.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), "system shop uses it already") {
+	if err := m.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), "system shop already uses this path") {
 		t.Error(err)
 	}
 }

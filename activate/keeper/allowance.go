@@ -47,7 +47,7 @@ func readAllowance(dir string) (a logs.Allowance, err error) {
 func (k *keeper) loadAllowance() {
 	a, err := readAllowance(k.home.dir)
 	if err != nil {
-		k.log.Warn("the allowance of logs stays as it is", "err", err)
+		k.log.Warn("cannot read the new limits for service logs; the previous limits still apply", "err", err)
 		return
 	}
 	k.mu.Lock()

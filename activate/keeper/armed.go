@@ -15,7 +15,7 @@ const HeadStart = address.HeadStart
 // arm stores spec as an armed start. An existing start with the same id stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {
 	if spec.Leased {
-		return Status{}, fmt.Errorf("%w: the agent with the lease decides when %q starts", ErrBadRequest, spec.ID)
+		return Status{}, fmt.Errorf("%w: %q needs a lease, so it cannot be started on demand by the keeper process", ErrBadRequest, spec.ID)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -172,7 +172,7 @@ func (c *children) execInGroup(j *forkJob) (pid int, err error) {
 // exec forks the process of a job with its view and its umask. A child has those of the thread that forks it.
 func (c *children) exec(j *forkJob) (int, error) {
 	if !c.ownMask && (j.view != nil || j.mask >= 0) {
-		return 0, errors.New("the keeper may not call unshare(CLONE_FS) on this node, so services here cannot use umask or images")
+		return 0, errors.New("the keeper process may not call unshare(CLONE_FS) on this node, so services here cannot use umask or images")
 	}
 	if j.view != nil {
 		leave, err := j.view()

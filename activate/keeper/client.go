@@ -91,7 +91,7 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 		return Status{}, err
 	}
 	if r.Status == nil {
-		return Status{}, fmt.Errorf("start %q: the keeper's answer has no status", s.ID)
+		return Status{}, fmt.Errorf("start %q: the reply of the keeper process has no status", s.ID)
 	}
 	return *r.Status, nil
 }
@@ -197,7 +197,7 @@ func (c *Client) Memory(ctx context.Context, id string) (int64, error) {
 func (c *Client) Usage(ctx context.Context, host string, port int) (AddressUsage, error) {
 	r, err := c.call(ctx, request{Op: opUsage, Address: &Address{Host: host, Port: port}})
 	if err == nil && r.Usage == nil {
-		err = errors.New("the keeper's answer does not say who uses an address")
+		err = errors.New("the reply of the keeper process does not report the use of an address")
 	}
 	if err != nil {
 		return AddressUsage{}, err

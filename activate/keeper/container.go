@@ -58,7 +58,7 @@ func TryContainer(ctx context.Context, dir string) (runtime string, err error) {
 // forkContainer is the rest of forkInto for a container. Its process 1 becomes the keeper's child, and the start's main process.
 func (k *keeper) forkContainer(in *instance, stdout, stderr *os.File) (<-chan syscall.WaitStatus, error) {
 	if !in.group.HoldsFamily() {
-		return nil, fmt.Errorf("%w: the keeper cannot use cgroup v2", ErrContainer)
+		return nil, fmt.Errorf("%w: the keeper process cannot use cgroup v2", ErrContainer)
 	}
 	defer in.group.Born()
 	exit, err := k.runContainer(in, stdout, stderr)
@@ -107,16 +107,16 @@ func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall
 	}
 	exit := k.children.foster(pid)
 	if in.pid = pid; exit == nil {
-		return nil, errors.New("its first process has ended")
+		return nil, errors.New("the container's first process has exited")
 	}
 	if err := in.group.Admit(pid, nil); err != nil {
 		return nil, err
 	}
 	if err := k.giveContainerNames(in); err != nil {
-		in.out.say("%s may lack the names of services: %v", hosts.Path, err)
+		in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
 	}
 	if status, _ := os.ReadFile(procPath(pid, "status")); bytes.Contains(status, []byte("NoNewPrivs:\t1")) && !in.spec.Launch.Container.NoNewPrivileges {
-		in.out.say("set-uid programs have no effect in containers until the node's keeper is restarted, as by a reboot")
+		in.out.say("set-uid programs have no effect in containers until the node's keeper process is restarted, for example by a reboot")
 	}
 	err = launch.Start()
 	in.started = time.Now()

@@ -73,7 +73,7 @@ func spawn(dir, exe string, args []string) (*os.Process, <-chan error, error) {
 	go func() {
 		err := cmd.Wait()
 		if err == nil {
-			err = errors.New("it ended before it answered")
+			err = errors.New("the keeper process exited before it answered")
 		}
 		ended <- err
 	}()

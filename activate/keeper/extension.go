@@ -30,7 +30,7 @@ const maxExtension = 366 * 24 * time.Hour
 func (all Extensions) check() error {
 	for service, e := range all {
 		if e.Stop < 0 || e.Kill < e.Stop || e.Kill > maxExtension {
-			return fmt.Errorf("%w: the lease of %.130q is extended by %v and %v", ErrBadRequest, service, e.Stop, e.Kill)
+			return fmt.Errorf("%w: invalid extension of the lease of %.130q: %v until the stop, and %v until the kill", ErrBadRequest, service, e.Stop, e.Kill)
 		}
 	}
 	return nil
@@ -57,7 +57,7 @@ func (k *keeper) freeze(in *instance, late bool) bool {
 		return in.frozen
 	}
 	err := in.family.still(true)
-	k.log.Warn("the lease ended during a pause: freezing", "start", in.spec.ID, "error", err)
+	k.log.Warn("the node's lease expired while the service was paused: freezing the service's processes", "start", in.spec.ID, "error", err)
 	in.frozen = true
 	return err == nil
 }
@@ -70,6 +70,6 @@ func (k *keeper) thaw(in *instance) {
 		return
 	}
 	if in.frozen = false; in.thaw == nil {
-		k.log.Info("the lease is renewed: thawing", "start", in.spec.ID, "error", in.family.still(false))
+		k.log.Info("the node's lease is renewed: resuming the service's frozen processes", "start", in.spec.ID, "error", in.family.still(false))
 	}
 }

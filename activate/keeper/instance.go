@@ -168,7 +168,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	if err := address.GiveOwn(in.group.FD, spec.Own, spec.Root != nil); err != nil && len(spec.Own) > 0 {
 		return nil, err
 	} else if err != nil {
-		k.log.Info("an image shares the port numbers of the machine", "id", spec.ID, "reason", err)
+		k.log.Info("cannot give a service from an image its own port numbers, so the service shares those of the machine", "id", spec.ID, "reason", err)
 	}
 	argv, env := spec.withSockets(len(files) - firstHanded)
 	attr := &syscall.ProcAttr{
@@ -226,7 +226,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		notices.Go(func() { readNotify(in.notify, func(n notice, pid int) { k.noticed(in, n, pid) }) })
 	}
 	if err := in.group.OnOutOfMemory(func() { k.noticeKills(in) }); err != nil {
-		k.log.Warn("cannot watch for out-of-memory kills: they are noticed a second later", "id", in.spec.ID, "error", err)
+		k.log.Warn("cannot watch for out-of-memory kills, so they will be noticed about a second late", "id", in.spec.ID, "error", err)
 	}
 	k.outlive(in, exit)
 	in.kills.end()

@@ -142,7 +142,7 @@ func (k *keeper) settle(id string, in *instance, log *logFile) {
 		return
 	}
 	if err := k.lease.recheck(); err != nil {
-		k.log.Error("arming the lease's timer", "error", err)
+		k.log.Error("cannot set the timer that stops exclusive services when the node's lease expires", "error", err)
 	}
 }
 
@@ -273,7 +273,7 @@ func (k *keeper) stopAll(grace func(Spec) time.Duration) {
 	select {
 	case <-done:
 	case <-time.After(patience):
-		k.log.Error("processes left at the end", "after", patience)
+		k.log.Error("the keeper process is exiting, but some processes of services are still running", "after", patience)
 	}
 }
 

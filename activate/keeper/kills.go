@@ -39,7 +39,7 @@ func (c Consumer) String() string {
 	case c == Consumer{}:
 		return ""
 	case c.ID == "":
-		return fmt.Sprintf("programs that are no services, with %d MiB", c.Memory>>20)
+		return fmt.Sprintf("programs that are not Isonomia services, with %d MiB", c.Memory>>20)
 	}
 	return fmt.Sprintf("%s, with %d MiB", c.name(), c.Memory>>20)
 }
@@ -59,7 +59,7 @@ func (k Kill) String() string {
 	}
 	switch {
 	case k.Processes == 0:
-		return fmt.Sprintf("%s was killed because the machine stalled for lack of memory; with %d MiB it was furthest beyond its reservation", name, k.Victim.Memory>>20)
+		return fmt.Sprintf("%s was killed because the machine stalled for lack of memory; with %d MiB in use, this service was furthest beyond its memory reservation", name, k.Victim.Memory>>20)
 	case k.Limit > 0:
 		return fmt.Sprintf("%s because the service needs more memory than its limit of %d MiB", killed, k.Limit>>20)
 	case k.Largest == Consumer{}:

@@ -23,7 +23,7 @@ const maxLease = time.Hour
 
 func (l Lease) check(now time.Duration) error {
 	if l.Until <= 0 || l.Kill < 0 || l.Term < l.Kill || l.Until > now+maxLease {
-		return fmt.Errorf("%w: a lease until %v, with %v and %v to its end, at %v", ErrBadRequest, l.Until, l.Term, l.Kill, now)
+		return fmt.Errorf("%w: invalid lease: it expires at %v, with SIGTERM %v and SIGKILL %v before that, and the clock reads %v", ErrBadRequest, l.Until, l.Term, l.Kill, now)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ type leaseClock struct {
 func newLeaseClock() (*leaseClock, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return nil, fmt.Errorf("make a timer for the lease: %w", err)
+		return nil, fmt.Errorf("create a timer for the lease: %w", err)
 	}
 	return &leaseClock{timer: os.NewFile(uintptr(fd), "lease")}, nil
 }
@@ -150,7 +150,7 @@ func (k *keeper) enforceLease() {
 		return
 	}
 	if err := k.lease.arm(next); err != nil {
-		k.log.Error("arming the lease's timer", "error", err)
+		k.log.Error("cannot set the timer that stops exclusive services when the node's lease expires", "error", err)
 	}
 }
 
@@ -183,7 +183,7 @@ func (k *keeper) unlease(in *instance, grace time.Duration) {
 	in.bounded = true
 	in.mu.Unlock()
 	if state == Running {
-		k.log.Warn("the lease is over: stopping", "start", in.spec.ID, "kill_after", grace)
+		k.log.Warn("the lease is over: stopping an exclusive service, because the node may no longer run it", "start", in.spec.ID, "kill_after", grace)
 	}
 	if state == Running || state == Stopping {
 		_ = in.pause(0) // if that fails, it is killed after the grace time

@@ -124,7 +124,7 @@ func (l *logFile) run(done chan struct{}) {
 }
 
 func lostNote(n uint64) []byte {
-	return logs.Append(nil, time.Now(), 'k', false, "lost "+strconv.FormatUint(n, 10)+" lines: they could not be written")
+	return logs.Append(nil, time.Now(), 'k', false, "lost "+strconv.FormatUint(n, 10)+" lines: they could not be written to the log file")
 }
 
 // put writes whole records, rotating between them, and returns how many the disk refused.
@@ -192,7 +192,7 @@ func (l *logFile) open() error {
 	}
 	fi, err := f.Stat()
 	if err == nil && !fi.Mode().IsRegular() {
-		err = fmt.Errorf("open log %q: not a file", l.path)
+		err = fmt.Errorf("open log %q: not a regular file", l.path)
 	}
 	if err != nil {
 		f.Close()

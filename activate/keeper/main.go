@@ -49,7 +49,7 @@ const (
 func run(dir string, how confinement) error {
 	left, err := readWill()
 	if err != nil {
-		return fmt.Errorf("take over from the keeper before: %w", err)
+		return fmt.Errorf("take over from the previous keeper process: %w", err)
 	}
 	// The keeper lives for years beside the agent and has little to do: trade CPU for memory.
 	debug.SetGCPercent(50)
@@ -58,10 +58,10 @@ func run(dir string, how confinement) error {
 	closeInherited()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	if err := priority.Renice(0); err != nil { // the agent's may be another, and services inherit the keeper's
-		log.Info("niceness is that of the agent", "reason", err)
+		log.Info("cannot reset the nice value, so services inherit the agent's nice value", "reason", err)
 	}
 	if err := priority.Slacken(); err != nil {
-		log.Info("timer slack stays as it was inherited", "reason", err)
+		log.Info("cannot set the timer slack, so the keeper process uses the inherited value", "reason", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
@@ -104,7 +104,7 @@ func keep(h *home, children *children, left *will, how confinement, log *slog.Lo
 	}
 	if how != withoutCgroups {
 		if groups, err = claimGroups(h, children, left); err != nil {
-			log.Info("no cgroups of version 2, processes are told apart by session and environment", "reason", err)
+			log.Info("cgroup v2 is not available, so the processes of each service are identified by their session and environment", "reason", err)
 		}
 		defer groups.Close()
 	}
@@ -179,7 +179,7 @@ func clearLeftovers(h *home, log *slog.Logger) {
 	}
 	left := strays{h.mark}
 	if !killAll(left, clearPatience) {
-		log.Error("processes of an earlier keeper cannot be killed", "pids", left.members())
+		log.Error("cannot kill the processes that an earlier keeper process left running", "pids", left.members())
 	}
 	confine.Remove(roots)
 }

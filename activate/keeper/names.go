@@ -21,7 +21,7 @@ func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) 
 	}
 	complain := func(err error) {
 		if err != nil {
-			in.out.say("%s may lack the names of services: %v", hosts.Path, err)
+			in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
 		}
 	}
 	give, err := k.firstNames(in.spec)
@@ -72,7 +72,7 @@ func (k *keeper) followNames(ctx context.Context) {
 			}
 			if err := k.updateNames(in, machineChanged); err != nil {
 				if ok = false; wasOK {
-					k.log.Warn("updating the names of services", "id", s.ID, "error", err)
+					k.log.Warn("cannot update the names of services in an instance's hosts file", "id", s.ID, "error", err)
 				}
 			}
 		}

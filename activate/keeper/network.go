@@ -92,7 +92,7 @@ func (k *keeper) openNetwork() {
 	k.network.works = sync.OnceValue(func() bool {
 		err := tryHooks(k.groups)
 		if err != nil {
-			k.log.Info("connections are not redirected, and no port is closed", "reason", err)
+			k.log.Info("this node can neither redirect connections between services, nor close their ports to clients outside the cluster", "reason", err)
 		}
 		return err == nil
 	})
@@ -100,7 +100,7 @@ func (k *keeper) openNetwork() {
 
 func tryHooks(groups *confine.Tree) error {
 	if groups.Root == "" {
-		return errors.New("there are no control groups of version 2")
+		return errors.New("control groups of version 2 (cgroup v2) are not available")
 	}
 	g, err := groups.Group("try hooks", confine.Limits{})
 	if err != nil {
@@ -119,10 +119,10 @@ func (n *network) receive(id string, p tablePart) error {
 	}
 	switch {
 	case id != n.upload || p.Offset != len(n.parts):
-		return fmt.Errorf("%w: the transfer of the table was interrupted", ErrBusy)
+		return fmt.Errorf("%w: the transfer of the table of network rules was interrupted", ErrBusy)
 	case p.Offset+len(p.Data) > maxTable:
 		n.parts = nil
-		return fmt.Errorf("%w: a table of more than %d bytes", ErrBadRequest, maxTable)
+		return fmt.Errorf("%w: the table of network rules has more than %d bytes", ErrBadRequest, maxTable)
 	}
 	if n.parts = append(n.parts, p.Data...); !p.Last {
 		return nil
@@ -148,14 +148,14 @@ func (k *keeper) hook(in *instance) (err error) {
 		err = k.network.hooks.Add(in.hooked, in.spec.forHooks())
 	}
 	if err != nil {
-		return fmt.Errorf("close the service's ports: %w", err)
+		return fmt.Errorf("close the service's ports to clients outside the cluster: %w", err)
 	}
 	return nil
 }
 
 func (k *keeper) unhook(in *instance) {
 	if err := k.network.hooks.Remove(in.hooked); err != nil {
-		k.log.Warn("the ports of an ended start stay closed", "id", in.spec.ID, "error", err)
+		k.log.Warn("cannot remove the rules that close the ports of an instance that has exited", "id", in.spec.ID, "error", err)
 	}
 }
 

@@ -121,7 +121,7 @@ func (p *proxy) hand(name string) {
 		return
 	}
 	if err := handoff.Send(p.channel, name, p.sockets[name].FDs); err != nil {
-		p.log.Warn("the proxy takes no socket", "error", err)
+		p.log.Warn("cannot pass a socket to the proxy process; killing the proxy", "error", err)
 		p.children.signal(p.pid, syscall.SIGKILL)
 	}
 }
@@ -254,7 +254,7 @@ func (p *proxy) crashed(how string) {
 	if time.Since(p.notBefore) > proxySteady {
 		p.crashes = 0
 		p.pause.Reset()
-		p.log.Warn("the proxy has failed; the next client starts it again", "how", how)
+		p.log.Warn("the proxy process has failed, and will be restarted when the next client connects", "how", how)
 	}
 	p.crashes++
 	p.lastCrash, p.notBefore = how, time.Now().Add(p.pause.Next())

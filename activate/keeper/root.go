@@ -31,13 +31,13 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 		return nil, nil
 	}
 	if !k.views || spec.User == nil {
-		return nil, errors.New("run an image: the agent must run as root and be allowed to mount")
+		return nil, errors.New("run an image: the agent must run as root and be allowed to mount file systems")
 	}
 	user, owner := confine.User{UID: spec.User.UID, GID: spec.User.GID}, (*os.File)(nil)
 	if user.UID != 0 {
 		var err error
 		if owner, err = k.children.asRoot(user); err != nil {
-			k.log.Info("the files of an image stay root's", "id", spec.ID, "reason", err)
+			k.log.Info("cannot map the files of an image to the service's user, so they remain owned by root", "id", spec.ID, "reason", err)
 		} else {
 			defer owner.Close()
 		}
@@ -82,7 +82,7 @@ func (c *children) namespaces(uids, gids []syscall.SysProcIDMap, network bool) (
 	})
 	if !errors.Is(err, errSeen) {
 		user.Close()
-		return nil, nil, cmp.Or(err, errors.New("the process that held them was killed"))
+		return nil, nil, cmp.Or(err, errors.New("the helper process that creates the namespaces was killed"))
 	}
 	return user, net, nil
 }

@@ -118,7 +118,7 @@ func checkClient(c *net.UnixConn) error {
 	defer p.Close()
 	below, err := p.Below(os.Getpid())
 	if below {
-		return fmt.Errorf("refuse process %d, which belongs to a service", p.PID)
+		return fmt.Errorf("refused a connection from process %d, because the process belongs to a service", p.PID)
 	}
 	return err
 }
@@ -169,7 +169,7 @@ func (s *server) hello(c *net.UnixConn) error {
 	}
 	version := min(req.Max, maxVersion)
 	if err == nil && (version < minVersion || version < req.Min) {
-		err = fmt.Errorf("%w: keeper speaks %d to %d, client %d to %d", ErrVersion, minVersion, maxVersion, req.Min, req.Max)
+		err = fmt.Errorf("%w: the keeper process supports versions %d to %d, and the client %d to %d", ErrVersion, minVersion, maxVersion, req.Min, req.Max)
 	}
 	if err != nil {
 		return errors.Join(err, send(c, reply{Error: toWire(err)}))

@@ -88,7 +88,7 @@ func (s *server) replace(path string) error {
 	defer s.replacing.Unlock()
 	program, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("open the new program: %w", err)
+		return fmt.Errorf("open the new isonomia binary: %w", err)
 	}
 	defer program.Close()
 	if err := s.k.tryProgram(path); err != nil {
@@ -99,7 +99,7 @@ func (s *server) replace(path string) error {
 		busy, err := s.tryReplace(program)
 		switch {
 		case err != nil:
-			return fmt.Errorf("become the new program: %w", err)
+			return fmt.Errorf("replace the keeper process with the new isonomia binary: %w", err)
 		case time.Now().After(give):
 			return fmt.Errorf("%w: %s", ErrBusy, busy)
 		}
@@ -116,17 +116,17 @@ func (k *keeper) tryProgram(path string) error {
 	attr := &syscall.ProcAttr{Dir: "/", Env: os.Environ(), Files: []uintptr{null.Fd(), null.Fd(), null.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}}
 	pid, exit, err := k.children.fork(path, []string{path, "keeper", k.home.dir, strconv.Itoa(willVersion)}, attr, -1, nil)
 	if err != nil {
-		return fmt.Errorf("run the new program: %w", err)
+		return fmt.Errorf("run the new isonomia binary: %w", err)
 	}
 	select {
 	case ws := <-exit:
 		if ws.ExitStatus() != 0 {
-			return fmt.Errorf("the new program cannot take over from this keeper: exit status %d", ws.ExitStatus())
+			return fmt.Errorf("the new isonomia binary cannot take over from this keeper process: exit status %d", ws.ExitStatus())
 		}
 		return nil
 	case <-time.After(programPatience):
 		k.children.signal(pid, syscall.SIGKILL)
-		return errors.New("the new program does not say whether it can take over from this keeper")
+		return errors.New("the new isonomia binary does not report whether it can take over from this keeper process")
 	}
 }
 
@@ -167,14 +167,14 @@ func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	}
 	path := fmt.Sprintf("/proc/self/fd/%d", program.Fd())
 	env := append(slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, willName+"=") }), fmt.Sprintf("%s=%d", willName, fd))
-	k.log.Info("becoming the new program", "path", program.Name())
+	k.log.Info("replacing the keeper process with the new isonomia binary", "path", program.Name())
 	return "", k.children.onThread(func() error { return syscall.Exec(path, os.Args, env) })
 }
 
 // unsettled describes a start, stop or log write that is in progress; "" if there is none. Called with mu and children.mu held.
 func (k *keeper) unsettled() string {
 	if len(k.starting) > 0 || k.closing {
-		return "services are starting or ending"
+		return "services are starting or stopping"
 	}
 	for id, in := range k.instances {
 		in.mu.Lock()
@@ -184,7 +184,7 @@ func (k *keeper) unsettled() string {
 			continue
 		}
 		if _, lives := k.children.live[pid]; state != Running || ended || !lives || len(in.stops) > 0 {
-			return id + " is ending"
+			return id + " is stopping"
 		}
 	}
 	for _, l := range k.logs {
@@ -192,7 +192,7 @@ func (k *keeper) unsettled() string {
 		writes := l.idle != nil
 		l.mu.Unlock()
 		if writes {
-			return "output is being written"
+			return "the output of a service is being written to its log"
 		}
 	}
 	return ""
@@ -324,7 +324,7 @@ func readWill() (*will, error) {
 		return nil, err
 	}
 	if w.Version > willVersion {
-		return nil, fmt.Errorf("its will has version %d", w.Version)
+		return nil, fmt.Errorf("the handover record of the previous keeper process has the unsupported version %d", w.Version)
 	}
 	w.Proxy.closeOnExec()
 	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket, w.Launcher.Input)
@@ -364,25 +364,25 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	}
 	socket, ok := l.(*net.UnixListener)
 	if !ok {
-		return nil, "", errors.New("take over the socket: it is another one")
+		return nil, "", errors.New("take over the socket: the inherited socket is not the expected one")
 	}
 	k.launcher.inherit(w.Launcher)
 	k.lease.extend(w.Extended)
 	if w.Lease.Until > 0 {
 		if err := k.lease.renew(w.Lease); err != nil {
-			k.log.Error("taking over the lease", "error", err)
+			k.log.Error("cannot take over the node's lease from the previous keeper process", "error", err)
 		}
 	}
 	if err := k.network.hooks.Adopt(w.Hooks); err != nil {
-		k.log.Error("taking over redirects and closed ports", "error", err)
+		k.log.Error("cannot take over the redirects and closed ports from the previous keeper process", "error", err)
 	}
 	if err := k.gateways.Adopt(w.Gateways); err != nil {
-		k.log.Error("taking over the networks of containers", "error", err)
+		k.log.Error("cannot take over the networks of containers from the previous keeper process", "error", err)
 	}
 	for _, b := range w.Starts {
 		k.publish(b.Spec)
 		if err := k.adopt(b); err != nil {
-			k.log.Error("taking over a start", "id", b.Spec.ID, "error", err)
+			k.log.Error("cannot take over an instance from the previous keeper process", "id", b.Spec.ID, "error", err)
 		}
 	}
 	for _, spec := range w.Armed {
@@ -391,7 +391,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if err := k.addresses.Adopt(w.Addresses); err != nil {
 		k.log.Error("taking over addresses", "error", err)
 	}
-	k.log.Info("went on in the place of an earlier program", "starts", len(w.Starts), "addresses", len(w.Addresses.Addresses))
+	k.log.Info("took over the running services from the previous keeper process", "starts", len(w.Starts), "addresses", len(w.Addresses.Addresses))
 	return socket, w.Boot, nil
 }
 
@@ -466,7 +466,7 @@ func (c *Client) Replace(ctx context.Context, program string) error {
 	}
 	same, err := c.Lives(ctx, before)
 	if err == nil && !same {
-		err = errors.New("the keeper died while it was replaced")
+		err = errors.New("the keeper process died while it was being replaced")
 	}
 	return err
 }

@@ -462,11 +462,11 @@ func parseRequest(body []byte) (request, error) {
 		}
 	case opOwner:
 		if r.PID == 0 {
-			return request{}, fmt.Errorf("%w: owner without a pid", ErrBadRequest)
+			return request{}, fmt.Errorf("%w: the request for a process's owner has no pid", ErrBadRequest)
 		}
 	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix, opStartContainer, opArmContainer:
 		if r.Spec == nil {
-			return request{}, fmt.Errorf("%w: start without a spec", ErrBadRequest)
+			return request{}, fmt.Errorf("%w: the start request has no specification", ErrBadRequest)
 		}
 		if err := r.Spec.check(); err != nil {
 			return request{}, err
@@ -487,7 +487,7 @@ func (s *Spec) check() error {
 		return bad("id %.40q", s.ID)
 	}
 	if len(s.Argv) == 0 || !filepath.IsAbs(s.Argv[0]) {
-		return bad("the program is no absolute path")
+		return bad("the program's path is not absolute")
 	}
 	if !filepath.IsAbs(s.Dir) || !filepath.IsAbs(s.LogDir) || s.Notify != "" && !filepath.IsAbs(s.Notify) {
 		return bad("a path is not absolute")
@@ -496,7 +496,7 @@ func (s *Spec) check() error {
 		return bad("log name %.40q", s.LogName)
 	}
 	if s.Names != "" && !state.ValidSystem(s.Names) {
-		return bad("names of the system %.40q", s.Names)
+		return bad("invalid system name %.40q", s.Names)
 	}
 	if s.Grace < 0 {
 		return bad("grace %v", s.Grace)
@@ -505,7 +505,7 @@ func (s *Spec) check() error {
 		return bad("limits %+v, tmp %.80q", s.Limits, s.Tmp)
 	}
 	if r := s.Root; r != nil && !(filepath.IsAbs(r.Files) && filepath.IsAbs(r.Work) && filepath.IsAbs(r.Tmp)) {
-		return bad("a path of its image is not absolute")
+		return bad("a path of the service's image is not absolute")
 	}
 	if s.Launch.Container.Enabled != (s.Container != nil) || s.Container != nil && (s.Root == nil || s.User == nil || s.User.UID == 0 || s.User.GID == 0) {
 		return bad("a container needs an image, and a user other than root")
@@ -520,7 +520,7 @@ func (s *Spec) check() error {
 	}
 	for name := range strings.FieldsSeq(s.Launch.Capabilities) {
 		if !slices.Contains(rights.Capabilities, name) || s.User == nil {
-			return bad("capability %.40q: it is not known, or the agent is not root", name)
+			return bad("capability %.40q is not known, or the agent is not root", name)
 		}
 	}
 	if s.stopSignal() == 0 {

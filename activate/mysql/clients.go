@@ -41,10 +41,10 @@ func findClient(dirs ...string) (clientProgram, error) {
 		}
 	}
 	_, err := runner.Find(clientPrograms[0].name, dirs...)
-	return clientPrograms[0], fmt.Errorf(`%w; nor is "mysql": install either, or %s`, err, programsHint)
+	return clientPrograms[0], fmt.Errorf(`%w; "mysql" was not found either: install one of these clients, or %s`, err, programsHint)
 }
 
-var programsHint = fmt.Sprintf("name its directory in the setting %s (outside /usr, that needs isonomia agent --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
+var programsHint = fmt.Sprintf("specify the program's directory in the setting %s (outside /usr, that needs isonomia agent --allow-root if %s is root)", types.MySQLPrograms, types.MySQLUsername)
 
 func searchPath(dirs []string) []string { return slices.Concat(dirs, filepath.SplitList(runner.Path)) }
 

@@ -297,7 +297,7 @@ func (c *component) tidy(ctx context.Context) error {
 func (m *Module) DataDir(ctx context.Context, in activate.Instance) (string, error) {
 	rows, err := serverOf(in.Settings).ask(ctx, "SELECT JSON_ARRAY(@@datadir);")
 	if err != nil || len(rows) != 1 {
-		return "", errors.Join(err, errors.New("the server does not say where its data are"))
+		return "", errors.Join(err, errors.New("the database server does not report its data directory"))
 	}
 	return rows[0].Text(0), nil
 }

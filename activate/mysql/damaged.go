@@ -170,7 +170,7 @@ func (c *component) setAside(ctx context.Context) error {
 	}
 	err = c.copyFiles(ctx, c.remains(c.journal.Aside))
 	if hidden := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission); err != nil && (stuck != nil || !hidden) {
-		return fmt.Errorf("keep the files of the damaged database: %w; the restore goes on when they can be copied, or when you have dropped its remaining tables", errors.Join(err, stuck))
+		return fmt.Errorf("keep the files of the damaged database: %w; the restore continues when the files can be copied, or when you have dropped the database's remaining tables", errors.Join(err, stuck))
 	}
 	if err := c.dropBroken(ctx, c.name); err == nil || !strings.Contains(err.Error(), directoryNotEmpty) {
 		return err
@@ -254,7 +254,7 @@ func copyOwned(from, to string, uid uint32) error {
 	defer r.Close()
 	var st syscall.Stat_t
 	if err := syscall.Fstat(int(r.Fd()), &st); err != nil || st.Uid != uid {
-		return errors.Join(err, fmt.Errorf("%s does not belong to the server: %w", from, fs.ErrPermission))
+		return errors.Join(err, fmt.Errorf("%s is not owned by the database server's user: %w", from, fs.ErrPermission))
 	}
 	durable.Sweep(to)
 	return durable.Replace(to, 0o600, func(w *os.File) error {

@@ -73,7 +73,7 @@ func (q *session) unlockable() *definitions {
 	d, name := &definitions{Name: q.database}, literal(q.database)
 	rows := q.rows("SELECT JSON_ARRAY(SUBSTRING_INDEX(VERSION(), '.', 2), DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = " + name + ";")
 	if len(rows) != 1 {
-		q.fail(fmt.Errorf("database %q: %d of that name", q.database, len(rows)))
+		q.fail(fmt.Errorf("database %q: expected one database of that name, but the server has %d", q.database, len(rows)))
 		return d
 	}
 	d.Version, d.Charset, d.Collation = rows[0].Text(0), rows[0].Text(1), rows[0].Text(2)
@@ -216,7 +216,7 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 	for _, p := range d.Privileges {
 		columns, ok := partly[p.Table]
 		if !ok || len(columns) != len(p.Values) {
-			return fmt.Errorf("privileges on %q: not known", p.Table)
+			return fmt.Errorf("the snapshot has privileges in an unknown format for the grant table %q", p.Table)
 		}
 		fmt.Fprintf(&b, "REPLACE INTO mysql.%s (Db, %s) VALUES (%s", p.Table, strings.Join(columns, ", "), literal(name+suffix))
 		for _, v := range p.Values {

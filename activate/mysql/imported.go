@@ -43,7 +43,7 @@ func checkArchive(dir string, files []string, d *definitions, onto product) erro
 		case strings.Contains(head, dumpBegins) && !strings.Contains(tail, dumpEnds),
 			file == rowsFile && !strings.HasSuffix(strings.TrimSpace(tail), ";"),
 			d.Server != "" && !strings.Contains(tail, endMark):
-			return fmt.Errorf("%s in the archive is cut short: export the database again", file)
+			return fmt.Errorf("%s in the archive is truncated: export the database again", file)
 		}
 		if m := dumpedServer.FindStringSubmatch(head); m != nil {
 			from = productOf(m[1]).String()

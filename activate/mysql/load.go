@@ -155,7 +155,7 @@ func (c *component) omitViews(p activate.Payload, loaded []view) error {
 		}
 		what := fmt.Sprintf("view %q, which needs %v", v.Name, v.outside())
 		if p.Omit == nil {
-			return fmt.Errorf("make %s: bring that to this server first, or drop the view", what)
+			return fmt.Errorf("create %s: create the missing objects on this server first, or drop the view", what)
 		}
 		p.Omit(what)
 	}
@@ -208,7 +208,7 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 		return err
 	}
 	if !c.whole() {
-		return fmt.Errorf("verify database %q: it is not there, or not complete", c.name)
+		return fmt.Errorf("verify database %q: the database is missing or incomplete", c.name)
 	}
 	if p.Facts == nil || c.journal.Holds == identity(p) {
 		return nil

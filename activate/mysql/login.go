@@ -18,7 +18,7 @@ func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	live, err := m.IsActive(in)
 	if err == nil && !live { // a login would make the stopped database reachable
-		err = errors.New("it does not run")
+		err = errors.New("the database is not running")
 	}
 	var c *component
 	if err == nil {
@@ -78,7 +78,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 func (c component) checkLogins(in activate.Instance) error {
 	for service := range in.Logins {
 		if user := types.Login(c.name, service); !c.is.allowsUser(user) {
-			return fmt.Errorf("the login %q of service %s has more than the %d characters that MySQL allows: shorten the service's name, or the database's with the setting %s",
+			return fmt.Errorf("the login %q of service %s has more than the %d characters that MySQL allows: shorten the service's name, or shorten the database's name with the setting %s",
 				user, service, maxMySQLUser, types.MySQLDatabase)
 		}
 	}

@@ -59,7 +59,7 @@ func gaveWay(err error, tables ...string) error {
 		return err
 	}
 	if len(tables) == 0 {
-		return &busyError{why: "its definitions are being changed: " + err.Error()}
+		return &busyError{why: "the database's schema is being changed: " + err.Error()}
 	}
 	return &busyError{tables[0], fmt.Sprintf("table %.300s is locked or being changed: %v", `"`+strings.Join(tables, `" or "`)+`"`, err)}
 }
@@ -136,7 +136,7 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 		return &busyError{name, fmt.Sprintf("table %q is being created or dropped", name)}
 	}
 	if !quiet || !reflect.DeepEqual(before, m.definitions) {
-		return &busyError{why: "its views, routines or events are being changed"}
+		return &busyError{why: "the database's views, routines or events are being changed"}
 	}
 	m.definitions.finish(q, names)
 	return m.describeTables()

@@ -103,7 +103,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if c.has(loading) {
-		return fmt.Errorf("create database %q: a restore of it was interrupted; restore it again", c.name)
+		return fmt.Errorf("create database %q: a restore of this database was interrupted; restore it again", c.name)
 	}
 	if err := c.lost(in); err != nil && in.Known {
 		return err

@@ -160,7 +160,7 @@ func (s *packageSession) pause(p piece, delimiter string) (settings string, err 
 	}
 	settings, ok := <-s.paused
 	if !ok {
-		return "", errors.New("the client has ended")
+		return "", errors.New("the MySQL client has exited")
 	}
 	return settings, nil
 }
@@ -174,7 +174,7 @@ func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter 
 	}
 	for _, user := range changed {
 		if !s.accounts.isOwn(user) {
-			return dbserver.Confined(fmt.Errorf("permission denied to change or grant %q, which is not for this database alone", user), s.database)
+			return dbserver.Confined(fmt.Errorf("permission denied to change or grant %q, which is not limited to this database", user), s.database)
 		}
 	}
 	s.accounts = nil

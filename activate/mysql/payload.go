@@ -31,7 +31,7 @@ func readDefinitions(dir, name string) (*definitions, error) {
 		err = json.Unmarshal(b, &d)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
+		return nil, fmt.Errorf("read %s in the snapshot: %w", definitionsFile, err)
 	}
 	d.Links = nil
 	for i, p := range d.Each {

@@ -59,7 +59,7 @@ func productIn(r dbserver.Row) product {
 	return p
 }
 
-var errNoVersion = errors.New("the server does not say its version")
+var errNoVersion = errors.New("the database server does not report its version")
 
 // product returns what the server is. The server of a component knows that without asking.
 func (s server) product(ctx context.Context) (product, error) {

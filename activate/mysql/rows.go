@@ -125,7 +125,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 				return nil, err
 			}
 			if !t.sequence && rows && said != counts[t.name] {
-				return nil, fmt.Errorf("the server sent %d rows of %q, which has %d", said, t.name, counts[t.name])
+				return nil, fmt.Errorf("the database server sent %d rows of table %q, but the table has %d", said, t.name, counts[t.name])
 			}
 			sums[t.name], said = fields[3], 0
 			if values.untyped > 0 {
@@ -156,7 +156,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 		start = whole
 	}
 	if at != len(tables) {
-		return nil, fmt.Errorf("the server sent the rows of %d tables, not %d", at, len(tables))
+		return nil, fmt.Errorf("the database server sent the rows of %d tables instead of %d", at, len(tables))
 	}
 	facts := counts.Facts()
 	facts["data"] = dbserver.Digest(sums)

@@ -28,7 +28,7 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 		in.Settings, in.Known = settings, false
 		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
 		if lack := b.lack(err, databaseOf(in), p); lack != "" {
-			return fmt.Errorf("%w: the scratch server lacks %s: %w", activate.ErrUntried, lack, err)
+			return fmt.Errorf("%w: the scratch server (a temporary database server for test restores) lacks %s: %w", activate.ErrUntried, lack, err)
 		}
 		return err
 	})
@@ -51,7 +51,7 @@ func serveScratch(ctx context.Context, in activate.Instance, version, dir string
 	}
 	// A snapshot matters most when its server is gone. Then the defaults must do, and a failure proves nothing.
 	if version == "" {
-		return fmt.Errorf("%w: ask the server for its version: %w", activate.ErrUntried, silent)
+		return fmt.Errorf("%w: query the database server's version: %w", activate.ErrUntried, silent)
 	}
 	err := blueprint{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
 	if err != nil && !errors.Is(err, activate.ErrUntried) {
@@ -115,7 +115,7 @@ func (b blueprint) install(ctx context.Context, scratch *dbserver.Scratch, s ser
 		initialize.Dirs = append(initialize.Dirs, filepath.Join(base, "scripts"))
 	}
 	if err := runner.Run(ctx, initialize); err != nil {
-		return runner.Command{}, fmt.Errorf("make a scratch server's files (if AppArmor or SELinux confines %s, let it write below %s): %w", program, scratch.Dir, err)
+		return runner.Command{}, fmt.Errorf("create the files of a temporary database server for a test restore (if AppArmor or SELinux confines %s, let it write below %s): %w", program, scratch.Dir, err)
 	}
 	setup := filepath.Join(scratch.Dir, "setup.sql")
 	err = writeSetup(setup, b.setup(s.user, s.password))

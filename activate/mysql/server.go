@@ -163,7 +163,7 @@ func forget(name string) string {
 func (s server) patterns(ctx context.Context, name string) error {
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE %s LIKE Db AND %s <> %[1]s;", literal(name), plain("Db")))
 	if err == nil && len(rows) > 0 {
-		err = fmt.Errorf("%s has privileges on databases like %q: they cannot be withheld for %q alone", account(rows[0].Text(0), rows[0].Text(1)), rows[0].Text(2), name)
+		err = fmt.Errorf("%s has privileges on all databases that match the pattern %q, and such privileges cannot be suspended for database %q alone", account(rows[0].Text(0), rows[0].Text(1)), rows[0].Text(2), name)
 	}
 	return err
 }
@@ -193,7 +193,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 			return err
 		}
 		if killed && time.Now().After(end) {
-			return fmt.Errorf("%d sessions do not end", len(rows))
+			return fmt.Errorf("%d sessions on the database server could not be terminated", len(rows))
 		}
 		for _, r := range rows {
 			if time.Now().Before(end) && !slices.ContainsFunc(seen, func(o dbserver.Row) bool { return o.Text(0) == r.Text(0) }) {

@@ -87,10 +87,10 @@ func (q *session) each(scripts ...string) (answers []string) {
 		line, err := q.out.ReadSlice('\n')
 		switch size += len(line); {
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
-			q.fail(cmp.Or(q.wait(), errors.New("the client ended before it had answered")))
+			q.fail(cmp.Or(q.wait(), errors.New("the MySQL client exited before it had answered")))
 			return answers
 		case size > maxAnswers:
-			q.fail(fmt.Errorf("the definitions have more than %d bytes", maxAnswers))
+			q.fail(fmt.Errorf("the database's schema definitions have more than %d bytes", maxAnswers))
 			return answers
 		case string(line) == q.mark+"\n":
 			answers = append(answers, strings.TrimSuffix(b.String(), "\n"))

@@ -102,7 +102,7 @@ func (t *table) declare(c column, expression string) error {
 	t.declared = append(t.declared, c)
 	period := expression == "ROW START" || expression == "ROW END"
 	if period && c.kind == "bigint" {
-		return fmt.Errorf("table %q has its history by transactions, not by time: it cannot be copied", t.name)
+		return fmt.Errorf("table %q cannot be copied, because it is system-versioned by transaction ids instead of timestamps", t.name)
 	}
 	if t.period = t.period || period; period || expression == "" {
 		t.add(c.name, c.kind)

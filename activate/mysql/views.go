@@ -171,7 +171,7 @@ func (s server) makeViews(ctx context.Context, name string, views []view) (err e
 	var finals []string
 	for left, n := slices.Clone(views), 0; len(left) > 0; n++ {
 		if n == maxStandIns {
-			return fmt.Errorf("make view %q: it lacks more than %d things", left[0].Name, maxStandIns)
+			return fmt.Errorf("create view %q: it refers to more than %d missing tables, columns or functions", left[0].Name, maxStandIns)
 		}
 		definers, err := s.draftViews(ctx, name, left)
 		if err != nil {

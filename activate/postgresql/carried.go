@@ -68,7 +68,7 @@ func (m *Module) startCarried(ctx context.Context, in activate.Instance) error {
 	var is carriedStatus
 	err := dbserver.Await(ctx, in.Spec.ReadyWithin(), func() (err error) {
 		if is, err = statusOf(ctx, in); is.standby {
-			return errors.New("its server is a standby on this node")
+			return errors.New("the database's PostgreSQL server is a standby on this node, not the primary")
 		}
 		return err
 	})

@@ -67,7 +67,7 @@ func (m *Module) find(ctx context.Context, in activate.Instance) (c component, e
 		}
 	}
 	if _, live := c.there[""]; live && c.has(stopped) {
-		return c, fmt.Errorf("find database %q: %q is there too; which of them is the component's state?", c.name, c.name+stopped)
+		return c, fmt.Errorf("find database %q: database %q exists too, and Isonomia cannot tell which of the two has the service's data", c.name, c.name+stopped)
 	}
 	return c, nil
 }

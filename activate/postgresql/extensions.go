@@ -69,7 +69,7 @@ func (c component) allowedExtensions(ctx context.Context) ([]string, error) {
 type refusedExtensionError struct{ name string }
 
 func (e refusedExtensionError) Error() string {
-	return fmt.Sprintf("the archive needs extension %.63q, which the server lacks or which may reach beyond the database: to allow it, create it in the present database, and restore again", e.name)
+	return fmt.Sprintf("the archive needs extension %.63q, which the server lacks or which may give access beyond the database: to allow the extension, create it in the current database, and restore again", e.name)
 }
 
 func (refusedExtensionError) Is(target error) bool { return target == activate.ErrUntried }

@@ -151,7 +151,7 @@ func begin(ctx context.Context, s server, name, first string) (*transaction, err
 			return t, nil
 		}
 	}
-	return nil, errors.Join(errors.New("begin a transaction: psql ended"), t.end())
+	return nil, errors.Join(errors.New("begin a transaction: psql exited"), t.end())
 }
 
 // finish ends the transaction, which must have lived as long as the dump that is compared with the facts.
@@ -203,5 +203,5 @@ func (t *transaction) look() (*description, map[string]string, error) {
 			}
 		}
 	}
-	return nil, nil, errors.Join(t.lines.Err(), errors.New("look at the database: psql ended"))
+	return nil, nil, errors.Join(t.lines.Err(), errors.New("inspect the database: psql exited"))
 }

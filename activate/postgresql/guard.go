@@ -16,7 +16,7 @@ const (
 )
 
 // errDisturbed ends one attempt at a dump. The next may succeed at once.
-var errDisturbed = errors.New("the dump was disturbed")
+var errDisturbed = errors.New("the dump was disturbed by other activity in the database")
 
 // guard is the session that keeps a database's definitions still while the workers, pg_dump and the fingerprint, read them.
 // It takes its locks before the snapshot, because TRUNCATE and rewrites hide a table's rows from older snapshots.

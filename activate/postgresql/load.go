@@ -38,7 +38,7 @@ func (m *Module) claimStopped(ctx context.Context, in activate.Instance) (compon
 	if active, err := m.IsActive(in); err != nil {
 		return c, err
 	} else if active || !in.ManagedServer {
-		return c, fmt.Errorf("load database %q: it is live", c.name)
+		return c, fmt.Errorf("load database %q: the database is live, and must be stopped first", c.name)
 	}
 	if err := c.close(ctx, in.Spec.StopGrace()); err != nil {
 		return c, fmt.Errorf("stop database %q: %w", c.name, err)
@@ -86,7 +86,7 @@ var notInstalled = regexp.MustCompile(`ERROR: +(invalid (LC_\w+ )?locale name|co
 // blameServer marks the error of a load that says nothing about its payload.
 func blameServer(err error) error {
 	if failed, ok := errors.AsType[*runner.Error](err); ok && notInstalled.MatchString(failed.Stderr) {
-		return activate.Untried(fmt.Errorf("%w; install that on the server's machine, as on the source's", err))
+		return activate.Untried(fmt.Errorf("%w; install the missing locale, extension or file on the server's machine, as on the machine where the dump was made", err))
 	}
 	return err
 }
@@ -227,7 +227,7 @@ func describe(p activate.Payload) (*description, error) {
 	defer f.Close()
 	var d description
 	if err := json.NewDecoder(io.LimitReader(f, maxDescription)).Decode(&d); err != nil {
-		return nil, fmt.Errorf("read %s of the payload: %w", propertiesFile, err)
+		return nil, fmt.Errorf("read %s in the snapshot: %w", propertiesFile, err)
 	}
 	if d.Owner != "" && d.role(d.Owner).Name == "" { // releases up to 85000fe omitted the server's first superuser
 		d.Roles = append(d.Roles, role{Name: d.Owner, Stub: true, Attributes: []string{superuser}})
@@ -268,7 +268,7 @@ func checkEnd(path string) error {
 	_, _ = f.Seek(-near, io.SeekEnd) // a shorter file is read whole
 	tail, err := io.ReadAll(io.LimitReader(f, near))
 	if err == nil && !strings.Contains(string(tail), dumpTitle+" complete") {
-		err = fmt.Errorf("%s of the payload is not complete: its last line is missing", filepath.Base(path))
+		err = fmt.Errorf("%s in the snapshot is not complete: its last line is missing", filepath.Base(path))
 	}
 	return err
 }
@@ -355,7 +355,7 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	}
 	name := c.state()
 	if name == "" {
-		return fmt.Errorf("verify database %q: it is not there", c.name)
+		return fmt.Errorf("verify database %q: the database does not exist", c.name)
 	}
 	if end, ok := c.holding(p.Facts); ok && end == stopped {
 		return nil

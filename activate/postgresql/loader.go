@@ -114,7 +114,7 @@ func (l *loader) invite(ctx context.Context, p part) (server, error) {
 		s += fmt.Sprintf("GRANT %s TO %s;\n", need, rights)
 	}
 	if err := l.administer(ctx, l.database, s); err != nil {
-		return server{}, fmt.Errorf("make a login for role %q: %w", p.guest, err)
+		return server{}, fmt.Errorf("create a login for role %q: %w", p.guest, err)
 	}
 	if l.login == nil {
 		own, err := l.as(ctx, l.database, login, l.secret)

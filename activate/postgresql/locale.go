@@ -21,7 +21,7 @@ func (d *description) setLocale(in activate.Instance, major int) error {
 	case !types.IsLanguageTag(locale):
 		d.Encoding, d.Provider, d.Collate, d.CType, d.Locale, d.Rules = "", "c", locale, locale, "", ""
 	case major < providersSince:
-		return activate.Untried(fmt.Errorf("%s = %q needs PostgreSQL %d, and the server has version %d: name a locale of the machine, such as \"de_DE.UTF-8\"", types.Locale, locale, providersSince, major))
+		return activate.Untried(fmt.Errorf("%s = %q needs PostgreSQL %d, and the server has version %d: specify a locale that is installed on the machine, such as \"de_DE.UTF-8\"", types.Locale, locale, providersSince, major))
 	default:
 		d.Encoding, d.Provider, d.Collate, d.CType, d.Locale, d.Rules = "UTF8", "i", "", "", locale, ""
 	}
@@ -57,7 +57,7 @@ func (c component) chooseLocale(ctx context.Context, in activate.Instance, p act
 		return err
 	}
 	if types.Locale.In(in.Settings) == "" {
-		return activate.Untried(fmt.Errorf("the server cannot give the dump its locale %.80q: install that, or name another in the service's setting %s (%s)", recorded, types.Locale, failed.Stderr))
+		return activate.Untried(fmt.Errorf("the PostgreSQL server does not support the dump's locale %.80q: install that locale, or specify another in the service's setting %s (%s)", recorded, types.Locale, failed.Stderr))
 	}
 	if p.Omit != nil {
 		p.Omit(fmt.Sprintf("its locale %.80q, which the server lacks", recorded))

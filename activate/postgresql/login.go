@@ -21,7 +21,7 @@ func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	c, err := m.claim(ctx, in)
 	if err == nil && !c.has("") {
-		err = errors.New("it does not run")
+		err = errors.New("the database is not running")
 	}
 	if err == nil {
 		err = c.logins(ctx, in)

@@ -43,7 +43,7 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 		if failed, ok := errors.AsType[*runner.Error](err); !ok || !strings.Contains(failed.Stderr, "unsupported version") {
 			break
 		}
-		err = activate.Untried(fmt.Errorf("%w; install the PostgreSQL that has written the dump, or import it as plain SQL", err))
+		err = activate.Untried(fmt.Errorf("%w; install the PostgreSQL version that wrote the dump, or import the dump as plain SQL", err))
 	}
 	if err != nil {
 		remove()
@@ -92,7 +92,7 @@ func (d *description) readRaw(path string) error {
 		return ""
 	})
 	if err == nil && len(d.Roles)+len(d.Settings) > maxNamed {
-		err = fmt.Errorf("the dump names more than %d roles and settings: dump it with --no-privileges", maxNamed)
+		err = fmt.Errorf("the dump refers to more than %d roles and settings: dump the database with --no-privileges", maxNamed)
 	}
 	return err
 }

@@ -70,7 +70,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 }
 
 func (d dumper) lacking() error {
-	return fmt.Errorf("this node lacks pg_dump of PostgreSQL %d, the server's version: install it, or name its directory in the setting %s", d.major, types.PostgreSQLPrograms)
+	return fmt.Errorf("this node lacks pg_dump of PostgreSQL %d, the server's version: install it, or specify its directory in the setting %s", d.major, types.PostgreSQLPrograms)
 }
 
 // versions is the fact `version`.
@@ -136,7 +136,7 @@ func suitHeader(path string) error {
 		return err
 	}
 	if fi, err := os.Lstat(path); err != nil || !fi.Mode().IsRegular() { // an archive may hold a link
-		return errors.Join(err, fmt.Errorf("%s of the payload is not a regular file", filepath.Base(path)))
+		return errors.Join(err, fmt.Errorf("%s in the snapshot is not a regular file", filepath.Base(path)))
 	}
 	w, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

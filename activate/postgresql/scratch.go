@@ -46,7 +46,7 @@ func (s server) blueprintFor(ctx context.Context, version string) (blueprint, er
 	if major := majorIn(version); major != "" {
 		return blueprint{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=256"}}, nil
 	}
-	return blueprint{}, fmt.Errorf("%w: ask the server for its version: %w", activate.ErrUntried, err)
+	return blueprint{}, fmt.Errorf("%w: query the PostgreSQL server's version: %w", activate.ErrUntried, err)
 }
 
 func majorIn(text string) string {
@@ -65,7 +65,7 @@ func (b blueprint) serverPrograms(ctx context.Context, scratch *dbserver.Scratch
 			return dir, nil
 		}
 	}
-	return "", fmt.Errorf("%w: this node lacks the programs postgres and initdb of PostgreSQL %s: install them, or name their directory in the setting %s",
+	return "", fmt.Errorf("%w: this node lacks the programs postgres and initdb of PostgreSQL %s: install them, or specify their directory in the setting %s",
 		activate.ErrUntried, b.major, types.PostgreSQLPrograms)
 }
 

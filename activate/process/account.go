@@ -30,7 +30,7 @@ type Account struct {
 }
 
 // ErrMachineUser refuses a user of the node in place of a service's own.
-var ErrMachineUser = errors.New("outside a container, another user is one of the machine")
+var ErrMachineUser = errors.New("the service does not run in a container, so any other user would be a user of the node itself")
 
 // FindAccount resolves "USER[:GROUP]" in the files that process pid has now, because entry points add and renumber users. With
 // pid 0 they are the node's. It returns nil for the user that the process has anyway.
@@ -47,11 +47,11 @@ func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	}
 	found, err := accounts.GetExecUser(name, &defaults, strings.NewReader(passwd), strings.NewReader(readInside(root, "etc/group")))
 	if err != nil {
-		return nil, fmt.Errorf("%w; name a user that the service knows, or a number", err)
+		return nil, fmt.Errorf("%w; specify a user from the service's /etc/passwd, or a numeric user id", err)
 	}
 	user, inRange := userBelow(ids, found)
 	if !inRange {
-		return nil, fmt.Errorf("user %.80q has an id beyond %d", name, ids-1)
+		return nil, fmt.Errorf("user %.80q has an id above %d", name, ids-1)
 	}
 	a := &Account{user, cmp.Or(found.Home, "/"), contained}
 	if contained {

@@ -25,21 +25,21 @@ func cannotRun(path string, errno syscall.Errno) string {
 	interpreter, line := firstLine(path)
 	switch {
 	case strings.HasSuffix(line, "\r"):
-		return "its first line ends with a carriage return: save it with the line ends of Unix"
+		return "the script's first line ends with a carriage return: save the script with Unix line endings"
 	case errno == syscall.ENOENT && interpreter != "":
-		return fmt.Sprintf("the interpreter that its first line names, %s, is not on this node", interpreter)
+		return fmt.Sprintf("the interpreter in the script's first line, %s, is not on this node", interpreter)
 	case errno == syscall.ENOENT:
-		return "its loader or one of its libraries is missing: build it for this system, or link it statically (CGO_ENABLED=0 for Go)"
+		return "the program's dynamic loader or one of its libraries is missing: build the program for this node's operating system, or link it statically (CGO_ENABLED=0 for Go)"
 	case errno == syscall.EACCES && noexec(path):
 		return fmt.Sprintf("the file system of %s is mounted with noexec", filepath.Dir(path))
 	case errno == syscall.EACCES && interpreter != "" && noexec(interpreter):
-		return fmt.Sprintf("the file system of its interpreter %s is mounted with noexec", interpreter)
+		return fmt.Sprintf("the file system of the script's interpreter %s is mounted with noexec", interpreter)
 	case errno == syscall.EACCES && interpreter != "":
-		return fmt.Sprintf("its user may not run it or its interpreter %s, or may not enter a directory above them or above the working directory", interpreter)
+		return fmt.Sprintf("the service's user may not run the script or its interpreter %s, or may not enter a directory above them or above the working directory", interpreter)
 	case errno == syscall.EACCES:
-		return "its user may not run it, or may not enter a directory above it or above the working directory"
+		return "the service's user may not run the program, or may not enter a directory above it or above the working directory"
 	case errno == syscall.ENOEXEC:
-		return "it is no program for this machine, and its first line names no interpreter"
+		return "the file is not an executable for this machine, and its first line specifies no interpreter (#!)"
 	}
 	return ""
 }
@@ -79,13 +79,13 @@ func whyEnded(in activate.Instance, st keeper.Status) string {
 	e := st.Exit
 	switch {
 	case e.Left:
-		return "it left other processes running, as a daemon does: have it stay in the foreground (options such as --foreground, --no-daemon or -D)"
+		return "the program left other processes running, as a daemon does: make the program stay in the foreground (options such as --foreground, --no-daemon or -D)"
 	case e.Code == 0 && e.Signal == 0:
-		return "a service has to go on running; its standard input is empty, so a program that reads it ends"
+		return "a service must keep running; its standard input is empty, so a program that reads standard input exits immediately"
 	case e.Code > 0 && !in.Spec.Floating && in.Spec.User != "root":
 		for _, name := range sortedPorts(in.Spec) {
 			if n := in.Spec.Ports[name]; n < firstFreePort() {
-				return fmt.Sprintf("a program needs privileges to listen on port %d; pass it self.port.%s in its command or env and let it listen there: connections to port %d then reach it",
+				return fmt.Sprintf("a program needs privileges to listen on port %d; make the program listen on self.port.%s instead, by passing that in its command or env: connections to port %d will then reach the program",
 					n, name, n)
 			}
 		}
@@ -98,7 +98,7 @@ func whereToWrite(output []string) string {
 	said := strings.ToLower(strings.Join(output, "\n"))
 	for _, refused := range []string{"permission denied", "read-only file system", "eacces", "erofs"} {
 		if strings.Contains(said, refused) {
-			return "if it tried to write a file: its package is read-only; it may write to $STATE_DIRECTORY and $TMPDIR"
+			return "if the program tried to write a file: its package is read-only, but it may write to $STATE_DIRECTORY and $TMPDIR"
 		}
 	}
 	return ""
@@ -146,15 +146,15 @@ func listensElsewhere(s activate.Spec, found []netip.AddrPort) string {
 		switch {
 		case reached || len(found) == 0:
 		case s.Launch.OwnPorts()[name] != 0 && here == "":
-			return fmt.Sprintf("it listens, but not on port %d, to which its port %s leads", s.Launch.OwnPorts()[name], name)
+			return fmt.Sprintf("the program listens, but not on port %d, to which the service's port %s is forwarded", s.Launch.OwnPorts()[name], name)
 		case s.Launch.Container.Enabled:
-			return fmt.Sprintf("it listens on %s only: tell it to listen on 0.0.0.0", here)
+			return fmt.Sprintf("the program listens on %s only: configure it to listen on 0.0.0.0", here)
 		case here != "" && ipv6:
-			return fmt.Sprintf("it listens on %s only, and this node has an IPv6 address: tell it to listen on self.host, or on [::]", here)
+			return fmt.Sprintf("the program listens on %s only, and this node has an IPv6 address: configure the program to listen on self.host, or on [::]", here)
 		case here != "":
-			return fmt.Sprintf("it listens on %s only: tell it to listen on self.host, or on all addresses", here)
+			return fmt.Sprintf("the program listens on %s only: configure it to listen on self.host, or on all addresses", here)
 		default:
-			return fmt.Sprintf("it listens on %s instead: tell it to listen on self.port.%s", strings.Join(at, " and "), name)
+			return fmt.Sprintf("the program listens on %s instead: configure it to listen on self.port.%s", strings.Join(at, " and "), name)
 		}
 	}
 	return ""

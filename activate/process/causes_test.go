@@ -19,9 +19,9 @@ func TestListensElsewhere(t *testing.T) {
 		"10.0.0.1:8000":               "",
 		"0.0.0.0:8000":                "",
 		"[::]:8000 127.0.0.1:9000":    "",
-		"[::1]:8000":                  "it listens on [::1]:8000 only: tell it to listen on self.host, or on all addresses",
-		"127.0.0.1:8000 0.0.0.0:9000": "it listens on 127.0.0.1:8000 only: tell it to listen on self.host, or on all addresses",
-		"0.0.0.0:3000":                "it listens on 0.0.0.0:3000 instead: tell it to listen on self.port.http",
+		"[::1]:8000":                  "the program listens on [::1]:8000 only: configure it to listen on self.host, or on all addresses",
+		"127.0.0.1:8000 0.0.0.0:9000": "the program listens on 127.0.0.1:8000 only: configure it to listen on self.host, or on all addresses",
+		"0.0.0.0:3000":                "the program listens on 0.0.0.0:3000 instead: configure it to listen on self.port.http",
 	} {
 		var found []netip.AddrPort
 		for _, a := range strings.Fields(listens) {
@@ -56,7 +56,7 @@ func TestCausesAreNamed(t *testing.T) {
 		{r.sh("d", "cat"), "its standard input is empty"},
 		{r.sh("e", "echo 'open app.log: Permission denied'; exit 1"), "$STATE_DIRECTORY"},
 		{silent, "start_deadline"},
-		{elsewhere, "instead: tell it to listen on self.port.http"},
+		{elsewhere, "instead: configure it to listen on self.port.http"},
 	} {
 		c.in.Spec.Grace = time.Second
 		err := r.Start(t.Context(), c.in)

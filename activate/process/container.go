@@ -51,15 +51,15 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	}
 	found, err := accounts.GetExecUser(name, &accounts.ExecUser{Home: "/"}, strings.NewReader(passwd), strings.NewReader(group))
 	if err != nil {
-		return user, "", fmt.Errorf("%w; write a user of the image, or a number, as run { user = ... }", err)
+		return user, "", fmt.Errorf("%w; specify a user of the image, or a numeric user id, with run { user = ... }", err)
 	}
 	added, err := accounts.GetAdditionalGroups(more, strings.NewReader(group))
 	if err != nil {
-		return user, "", fmt.Errorf("%w; write groups of the image, or numbers", err)
+		return user, "", fmt.Errorf("%w; specify groups of the image, or numeric group ids", err)
 	}
 	user, inRange := userBelow(oci.IDs, found, added...)
 	if !inRange {
-		return user, "", fmt.Errorf("user %.80q has an id beyond %d, the last of a container; write another one as run { user = ... }", name, oci.IDs-1)
+		return user, "", fmt.Errorf("user %.80q has an id above %d, the highest id in a container; specify another user with run { user = ... }", name, oci.IDs-1)
 	}
 	return user, cmp.Or(found.Home, "/"), nil
 }
@@ -169,7 +169,7 @@ func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user
 			return statedir.Owner{UID: convert(o.UID, int(heir.UID)), GID: convert(o.GID, int(heir.GID))}
 		})
 		if err != nil {
-			return fmt.Errorf("hand over the volume %s: %w", b.At, err)
+			return fmt.Errorf("give the container's user ownership of the volume %s: %w", b.At, err)
 		}
 	}
 	return nil
@@ -247,7 +247,7 @@ func suggestContainer(in activate.Instance, output []string) string {
 	said := strings.ToLower(strings.Join(output, "\n"))
 	for _, sign := range []string{"not permitted", "as root", "be root", "not root", "only root", "nonroot", "non-root", "privilege", "pid 1", "process 1"} {
 		if strings.Contains(said, sign) {
-			return `it seems to need root, several users or process 1: add isolation = "container" to the service`
+			return `the image seems to need root or several users, or to run as process 1: add isolation = "container" to the service`
 		}
 	}
 	return `if the image runs under Docker, add isolation = "container" to the service`

@@ -141,7 +141,7 @@ func copyFiles(text string) error {
 		return err
 	}
 	if err := job.confine(); err != nil {
-		return fmt.Errorf("become the service's user: %w", err)
+		return fmt.Errorf("switch to the service's user: %w", err)
 	}
 	warn := func(text string) { fmt.Fprintln(os.Stderr, text) }
 	if job.Upload {
@@ -195,7 +195,7 @@ func untilHangUp(in io.Reader) io.Reader {
 	signal.Notify(hangUp, syscall.SIGHUP)
 	go func() {
 		<-hangUp
-		w.CloseWithError(errors.New("the copy was cut off"))
+		w.CloseWithError(errors.New("the file copy was interrupted"))
 	}()
 	go func() {
 		_, err := io.Copy(w, in)

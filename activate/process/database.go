@@ -154,7 +154,7 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 		case takesClients(ctx, in, server, attempts[i].PID):
 			return nil
 		case attempts[i].Age > deadline && overtime(ctx, attempts[i].Age, deadline) <= 0 && ctx.Err() == nil:
-			m.log.Warn("a database does not answer, and counts as ready", "service", in.Service)
+			m.log.Warn("a database does not answer the readiness check, and is treated as ready anyway", "service", in.Service)
 			return nil
 		}
 		wait.For(ctx, pause)

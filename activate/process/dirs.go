@@ -130,7 +130,7 @@ func ownDir(dir string, user *keeper.User) error {
 	}
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ELOOP) || errors.Is(err, unix.ENOTDIR) {
-		return errors.New("a symbolic link is in its place")
+		return errors.New("the path is a symbolic link or a file, not a directory")
 	}
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ func environ(in activate.Instance, id identity, notify string) ([]string, error)
 	trustIngress(env, in)
 	for name, v := range in.Spec.Env {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(v, 0) || !utf8.ValidString(v) {
-			return nil, fmt.Errorf("environment variable %q: not a name or value that a program can have", name)
+			return nil, fmt.Errorf("environment variable %q: the name or the value is not valid in a program's environment", name)
 		}
 		env[name] = v
 	}

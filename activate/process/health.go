@@ -43,7 +43,7 @@ func newProbe(in activate.Instance) (probe, error) {
 		}
 	}
 	if set != 1 {
-		return nil, fmt.Errorf("health check of %q: %d of http, tcp, command and notify are set, not one", in.Service, set)
+		return nil, fmt.Errorf("health check of %q: %d of http, tcp, command and notify are set, but exactly one is required", in.Service, set)
 	}
 	switch {
 	case h.Notify:
@@ -74,12 +74,12 @@ func asToldTo(s activate.Spec, name string) int {
 func healthPort(in activate.Instance) (string, error) {
 	if name := in.Spec.Health.Port; name != "" {
 		if _, ok := in.Spec.Ports[name]; !ok {
-			return "", fmt.Errorf("health check of %q: it has no port %q", in.Service, name)
+			return "", fmt.Errorf("health check of %q: the service has no port %q", in.Service, name)
 		}
 		return name, nil
 	}
 	if len(in.Spec.Ports) != 1 {
-		return "", fmt.Errorf("health check of %q: it has %d ports, say which", in.Service, len(in.Spec.Ports))
+		return "", fmt.Errorf("health check of %q: the service has %d ports, so specify which port to check", in.Service, len(in.Spec.Ports))
 	}
 	return sortedPorts(in.Spec)[0], nil
 }

@@ -42,12 +42,12 @@ func identifyFor(in activate.Instance, agent int) (identity, error) {
 	}
 	if agent != 0 {
 		if s.User != "" && uid != agent {
-			return identity{}, fmt.Errorf("run as user %q: only an agent of root can", s.User)
+			return identity{}, fmt.Errorf("run as user %q: only an agent that runs as root can switch users", s.User)
 		}
 		return id, nil
 	}
 	if s.User == "" && (uid <= 0 || gid <= 0) {
-		return identity{}, fmt.Errorf("run %q: no user and no uid and gid of its own (for root, say user = \"root\")", in.Service)
+		return identity{}, fmt.Errorf("run %q: the service has no user, and no uid and gid of its own (to run it as root, set user = \"root\")", in.Service)
 	}
 	id.user = &keeper.User{UID: uint32(uid), GID: uint32(gid)}
 	for _, g := range s.Groups {

@@ -18,7 +18,7 @@ func fromImage(h *activate.Health, err error) error {
 	if err == nil || !h.OfImage {
 		return err
 	}
-	return fmt.Errorf("%w (the image's HEALTHCHECK; a health block replaces it, health { disabled = true } drops it)", err)
+	return fmt.Errorf("%w (this check is the image's HEALTHCHECK; a health block replaces it, and health { disabled = true } turns it off)", err)
 }
 
 // onceListening returns the probe for a start. A check that was written for Docker expects to be run after its interval. Asked
@@ -53,5 +53,5 @@ func probeAnyListener(_ context.Context, pid int) error {
 	if len(publicPorts(pid)) > 0 {
 		return nil
 	}
-	return errors.New("it listens on no port")
+	return errors.New("the program listens on no port")
 }

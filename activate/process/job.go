@@ -95,7 +95,7 @@ func (j *Job) Start(ctx context.Context, in activate.Instance) error {
 	}
 	begun, err := j.read(in)
 	if err != nil {
-		return fmt.Errorf("read whether the job was begun: %w", err)
+		return fmt.Errorf("check whether the job has already been started: %w", err)
 	}
 	attempts, err := j.programs.attempts(ctx, in)
 	if err != nil {
@@ -107,7 +107,7 @@ func (j *Job) Start(ctx context.Context, in activate.Instance) error {
 	case len(attempts) > 0:
 		return j.await(ctx, in, attempts[len(attempts)-1])
 	case begun.Instance == in.ID:
-		return errors.New("it was cut off, and it is not known how far it came; a new deployment runs it again")
+		return errors.New("the job was cut off before it finished, and it is not known how much of its work was done; a new deployment runs the job again")
 	}
 	if err := j.write(in, false); err != nil {
 		return err
@@ -130,7 +130,7 @@ func (j *Job) await(ctx context.Context, in activate.Instance, st keeper.Status)
 	case waiting.Err() != nil:
 		return j.late(ctx, in, st.ID)
 	case err != nil:
-		return fmt.Errorf("wait for the end of the job: %w", err)
+		return fmt.Errorf("wait for the job to finish: %w", err)
 	case last.Exit == nil || last.Exit.Code != 0 || last.Exit.Signal != 0:
 		return j.programs.ended(ctx, in, st.ID)
 	}
@@ -151,7 +151,7 @@ func (j *Job) late(ctx context.Context, in activate.Instance, id string) error {
 	if _, err := j.programs.kill(ctx, id, in.Spec); err != nil {
 		return err
 	}
-	return &activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: "the job still ran", Output: output}
+	return &activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: "the job was still running", Output: output}
 }
 
 // clear makes the keeper forget the job, and removes its run directory.

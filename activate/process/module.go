@@ -78,10 +78,10 @@ func (m *Module) parseID(id string) (inst string, attempt int, ok bool) {
 // replaces, or by an earlier attempt.
 func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if in.Spec.Launch.Image && !confine.CanView() {
-		return fmt.Errorf("run %q from its image: the agent is not root, or may not mount", in.Service)
+		return fmt.Errorf("run %q from its image: the agent is not root, or may not mount file systems", in.Service)
 	}
 	if in.Spec.Launch.Nix && !confine.CanView() {
-		return fmt.Errorf("give %q its /nix/store: the agent is not root, or may not mount", in.Service)
+		return fmt.Errorf("mount /nix/store for %q: the agent is not root, or may not mount file systems", in.Service)
 	}
 	if _, err := m.spec(in); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, err
 	}
 	if id.user != nil && id.user.UID == 0 && !in.Spec.MayBeRoot {
-		return keeper.Spec{}, fmt.Errorf("run %q as root: this node lets no service do that (isonomia agent --allow-root)", in.Service)
+		return keeper.Spec{}, fmt.Errorf("run %q as root: this node lets no service run as root (to allow it, use isonomia agent --allow-root)", in.Service)
 	}
 	start := m.keeperID(in.ID, in.Attempt)
 	notify, access := m.keeper.NotifyPath(start), cmp.Or(in.Spec.Launch.Supervision.NotifyAccess, state.NotifyAuto)
@@ -260,7 +260,7 @@ func (m *Module) kill(ctx context.Context, id string, s activate.Spec) (keeper.S
 	}
 	st, err := m.keeper.Await(ctx, id)
 	if err != nil {
-		return st, fmt.Errorf("wait for the end of pid %d: %w", st.PID, err)
+		return st, fmt.Errorf("wait for pid %d to exit: %w", st.PID, err)
 	}
 	return st, nil
 }

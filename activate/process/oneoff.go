@@ -57,7 +57,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	}
 	defer lockVolumes(in)()
 	if err := refuseFirstStart(in); err != nil {
-		return out, fmt.Errorf("%s must have started once: %w", in.Service, err)
+		return out, fmt.Errorf("%s must have started at least once before: %w", in.Service, err)
 	}
 	if err := makeDirs(in, spec.User); err != nil {
 		return out, err
@@ -99,7 +99,7 @@ func makeIdle(in activate.Instance, spec *keeper.Spec) (err error) {
 	}
 	self, _ := os.Executable()
 	if !oci.RunsAnywhere(self) {
-		return fmt.Errorf("the image has no program sleep, and %s cannot stand in: it must be statically linked, and executable for all", self)
+		return fmt.Errorf("the image has no program sleep, and %s cannot be used in its place: that file must be statically linked, and executable for all users", self)
 	}
 	spec.Argv, spec.Root.Binds = []string{idlePath}, append(spec.Root.Binds, confine.Bind{From: self, At: idlePath, ReadOnly: true})
 	return nil

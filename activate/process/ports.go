@@ -144,7 +144,7 @@ func (p *portPool) find(ctx context.Context, s activate.Spec) (int, error) {
 			return 0, fmt.Errorf("this node does not have the address %s", host)
 		}
 	}
-	return 0, fmt.Errorf("no free number between %d and %d after %d tries", firstInstancePort, lastInstancePort, portTries)
+	return 0, fmt.Errorf("no free port number between %d and %d after %d tries", firstInstancePort, lastInstancePort, portTries)
 }
 
 // firstOutgoingPort returns the start of the kernel's ephemeral port range.

@@ -337,7 +337,7 @@ func TestAgentThatIsNotRoot(t *testing.T) {
 		t.Errorf("without a user it runs as %+v: %v", id, err)
 	}
 	in.Spec.User = "root"
-	if id, err := identifyFor(in, 1000); err == nil || !strings.Contains(err.Error(), `user "root": only an agent of root`) {
+	if id, err := identifyFor(in, 1000); err == nil || !strings.Contains(err.Error(), `user "root": only an agent that runs as root`) {
 		t.Errorf("as root it runs as %+v: %v", id, err)
 	}
 }
@@ -372,7 +372,7 @@ func TestPrepare(t *testing.T) {
 		`command "../../bin/sh": leads out in package`: func(in *activate.Instance) { in.Spec.Command = []string{"../../bin/sh"} },
 		`command "": empty in the spec`:                func(in *activate.Instance) { in.Spec.Command = nil },
 		`find user "no-such-user"`:                     func(in *activate.Instance) { in.Spec.User = "no-such-user" },
-		`it has no port "x"`:                           func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Port: "x"} },
+		`the service has no port "x"`:                           func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Port: "x"} },
 		`2 of http, tcp, command and notify`:           func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Notify: true} },
 		`0 of http, tcp, command and notify`:           func(in *activate.Instance) { in.Spec.Health = &activate.Health{} },
 		`does not begin with a slash`: func(in *activate.Instance) {
@@ -398,7 +398,7 @@ func TestExecErrorsAreExplained(t *testing.T) {
 	r := newRig(t)
 	r.write("package/a", "#!/no/such/interpreter\n")
 	r.write("package/b", "neither fish nor fowl")
-	for name, want := range map[string]string{"./a": "interpreter that its first line names, /no/such/interpreter", "./b": "no program for this machine"} {
+	for name, want := range map[string]string{"./a": "interpreter in the script's first line, /no/such/interpreter", "./b": "not an executable for this machine"} {
 		if err := r.Start(t.Context(), r.instance("s"+name[2:], name)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -76,7 +76,7 @@ func (r *readiness) follow(advice Advice) {
 		case advice.Serves(pid):
 			return nil
 		case usual == nil:
-			return errors.New("its ports are not open")
+			return errors.New("the service's ports are not open")
 		}
 		return usual(ctx, pid)
 	}
@@ -116,9 +116,9 @@ func (r *readiness) why(st keeper.Status) string {
 	switch {
 	case !r.health && r.awaitsReady(st):
 		if st.Text != "" {
-			return fmt.Sprintf("it has not sent READY=1, its status is %q", st.Text)
+			return fmt.Sprintf("the service has not sent READY=1 (sd_notify), and its status is %q", st.Text)
 		}
-		return "it has not sent READY=1"
+		return "the service has not sent READY=1 (sd_notify)"
 	case r.last != nil:
 		return r.last.Error()
 	default:

@@ -142,7 +142,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 // withinLaunch gives a launch as much time as its program has to become ready, but at least the default.
 func withinLaunch(ctx context.Context, in activate.Instance) (context.Context, context.CancelFunc) {
 	limit := max(in.Spec.ReadyWithin(), activate.Spec{}.ReadyWithin())
-	return in.Holds.Within(ctx, time.Now(), limit, fmt.Errorf("not launched within %v; if the machine is only slow, increase start_deadline", limit))
+	return in.Holds.Within(ctx, time.Now(), limit, fmt.Errorf("the service was not launched within %v; if the machine is only slow, increase start_deadline", limit))
 }
 
 // launched is attempts, but first waits for a launch that a client or an earlier call has begun. Until then it has no pid and no ports.
@@ -278,10 +278,10 @@ func (m *Module) ended(ctx context.Context, in activate.Instance, id string) err
 	defer cancel()
 	st, err := m.keeper.Await(ending, id)
 	if err != nil {
-		return fmt.Errorf("wait for the end of pid %d: %w", st.PID, err)
+		return fmt.Errorf("wait for pid %d to exit: %w", st.PID, err)
 	}
 	if st.Exit == nil {
-		return errors.New("stopped while it was starting")
+		return errors.New("the instance was stopped while it was starting")
 	}
 	output, err := m.keeper.Tail(ctx, id, outputLines)
 	if err != nil && !errors.Is(err, keeper.ErrUnknownID) {
@@ -294,7 +294,7 @@ func (m *Module) ended(ctx context.Context, in activate.Instance, id string) err
 func (m *Module) late(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	output, tailErr := m.keeper.Tail(ctx, st.ID, outputLines)
 	last := ready.why(st)
-	last += "; " + cmp.Or(m.whereItListens(ctx, in, st), "if it only needs more time, increase start_deadline")
+	last += "; " + cmp.Or(m.whereItListens(ctx, in, st), "if the service only needs more time, increase start_deadline")
 	if _, err := m.kill(ctx, st.ID, in.Spec); err != nil {
 		return err
 	}

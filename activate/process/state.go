@@ -124,7 +124,7 @@ func (m *Module) stopped(ctx context.Context, in activate.Instance) error {
 	}
 	for _, s := range attempts {
 		if s.State != keeper.Exited {
-			return fmt.Errorf("its process %d still runs", s.PID)
+			return fmt.Errorf("process %d of the service is still running", s.PID)
 		}
 	}
 	return nil

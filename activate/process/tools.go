@@ -30,7 +30,7 @@ func OpenImage(in activate.Instance) (*Image, error) {
 	}
 	server, ok := recognise(in)
 	if _, inside := server.PlaceInVolume(); !ok || !inside {
-		return nil, fmt.Errorf("the data directory %s is in no volume that it can write: mount one there", cmp.Or(server.DataDir, "of "+in.Service))
+		return nil, fmt.Errorf("the data directory %s is not in a writable volume: mount a volume at that directory", cmp.Or(server.DataDir, "of "+in.Service))
 	}
 	files, err := filesOf(in)
 	return &Image{server, filled, files}, err
@@ -63,7 +63,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 	return func() error {
 		id, err := identify(m.in)
 		if err != nil || id.user == nil {
-			return cmp.Or(err, errors.New("only an agent of root can run an image"))
+			return cmp.Or(err, errors.New("only an agent that runs as root can run an image"))
 		}
 		user := confine.User{UID: id.user.UID, GID: id.user.GID}
 		owner := confine.AsRoot(user)

@@ -56,7 +56,7 @@ func Check(ctx context.Context, r types.Requirement) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case version == "":
-		return &LackError{r, path + " does not tell its version"}
+		return &LackError{r, path + " does not report its version"}
 	case !r.Accepts(version):
 		return &LackError{r, "the version of " + path + " is " + version}
 	}

@@ -157,7 +157,7 @@ func (c *conn) beginAppending(ctx context.Context) error {
 		}
 		if info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0" {
 			if info["aof_last_bgrewrite_status"] != "ok" {
-				return errors.New("the server could not write its append-only file; its log says why")
+				return errors.New("the Redis server could not write its append-only file; see the service's log for the reason")
 			}
 			return nil
 		}

@@ -111,13 +111,13 @@ func reply(in *bufio.Reader) (string, error) {
 	case '$':
 		n, err := strconv.Atoi(rest)
 		if err != nil || n < 0 || n > maxReply {
-			return "", fmt.Errorf("an answer of %.20q bytes", rest)
+			return "", fmt.Errorf("the Redis server's reply has the invalid length %.20q", rest)
 		}
 		b := make([]byte, n+2)
 		_, err = io.ReadFull(in, b)
 		return string(b[:n]), err
 	default:
-		return "", fmt.Errorf("an answer that begins with %q", kind)
+		return "", fmt.Errorf("unexpected reply from the Redis server, beginning with %q", kind)
 	}
 }
 
@@ -146,7 +146,7 @@ func (c *conn) saved(ctx context.Context, how string, anew bool) error {
 		case info["rdb_bgsave_in_progress"] != "0" || info["aof_rewrite_in_progress"] == "1":
 			// Another save is running. It may be older than the data that we need.
 		case started && info["rdb_last_bgsave_status"] != "ok":
-			return errors.New("the server could not write its dataset; its log says why")
+			return errors.New("the Redis server could not write its dataset; see the service's log for the reason")
 		case started || !anew && info["rdb_changes_since_last_save"] == "0":
 			return nil
 		case how == "SAVE":

@@ -92,7 +92,7 @@ func (r *configReader) read(path string) (all []directive, err error) {
 		return nil, fmt.Errorf("read its configuration %q: %w", path, err)
 	}
 	if r.bytes += len(text); r.bytes > maxAllConfig || len(r.included) > maxIncludes {
-		return nil, fmt.Errorf("its configuration has more than %d includes or %d bytes: does %s include itself?", maxIncludes, maxAllConfig, filepath.Base(path))
+		return nil, fmt.Errorf("the Redis configuration has more than %d includes or %d bytes: does %s include itself?", maxIncludes, maxAllConfig, filepath.Base(path))
 	}
 	for _, d := range parseConfig(strings.TrimPrefix(path, r.in.Package+"/"), text) {
 		if d.name != "include" || len(d.args) != 1 {
@@ -142,9 +142,9 @@ func readConfigFile(in activate.Instance, path string) (string, error) {
 	case err != nil:
 		return "", err
 	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !passable(opened)):
-		return "", errors.New("it is not in the package, and not everybody may read it: put it into the package")
+		return "", errors.New("the file is not in the package, and is not readable by all users: put the file into the package")
 	case fi.Size() > maxConfig:
-		return "", fmt.Errorf("it has more than %d bytes", maxConfig)
+		return "", fmt.Errorf("the file has more than %d bytes", maxConfig)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, fi.Size())) // so nothing comes of /proc
 	return string(b), err

@@ -144,11 +144,11 @@ func TestLoadAsksAServer(t *testing.T) {
 
 func TestConfigurationRefused(t *testing.T) {
 	t.Parallel()
-	cases := map[string]string{"\ndir /var/lib/redis": "a.conf:2: dir", "cluster-config-file /srv/n": "cannot be followed", "include a.conf": "include itself", "include absent": "no such file"}
+	cases := map[string]string{"\ndir /var/lib/redis": "a.conf:2: dir", "cluster-config-file /srv/n": "cannot be used", "include a.conf": "include itself", "include absent": "no such file"}
 	if os.Geteuid() == 0 {
 		private := dirOf(t, "b.conf", "appendonly yes")
 		must(t, os.Chmod(private, 0o700))
-		cases["include "+private+"/b.conf"] = "not everybody may read it"
+		cases["include "+private+"/b.conf"] = "not readable by all users"
 	}
 	for conf, want := range cases {
 		in := activate.Instance{Service: "kv", StateDir: t.TempDir(), Package: dirOf(t, "a.conf", conf)}

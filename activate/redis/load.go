@@ -85,10 +85,10 @@ func (s scratch) try(ctx context.Context) error {
 	}
 	log, err := s.load(ctx, conf, nil)
 	if err != nil && h.server != "" && !errors.Is(err, activate.ErrUntried) {
-		return fmt.Errorf("%w (%s wrote it; the setting redisPrograms chooses the server)", err, h.server)
+		return fmt.Errorf("%w (the dataset was written by %s; the setting redisPrograms chooses the server)", err, h.server)
 	}
 	if keys, told := keysRead(log); told && keys < h.keys {
-		return fmt.Errorf("the server found %d keys, and the dataset should have at least %d", keys, h.keys)
+		return fmt.Errorf("the Redis server found %d keys, but the dataset should have at least %d", keys, h.keys)
 	}
 	return err
 }

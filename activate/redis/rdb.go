@@ -43,11 +43,11 @@ func examine(path string) (map[string]string, error) {
 // check reads a dataset of size bytes and returns its checksum.
 func check(r io.Reader, size int64) (uint64, error) {
 	if size < int64(len(emptyDataset())) {
-		return 0, errors.New("it is too short to be an RDB file")
+		return 0, errors.New("the file is too short to be an RDB file")
 	}
 	in := bufio.NewReaderSize(r, 1<<16)
 	if magic, err := in.Peek(magicSize); err != nil || !strings.HasPrefix(string(magic), "REDIS") && !strings.HasPrefix(string(magic), "VALKEY") {
-		return 0, errors.New("it does not begin as an RDB file")
+		return 0, errors.New("the file does not begin with an RDB header")
 	}
 	var crc uint64
 	var last byte
@@ -64,11 +64,11 @@ func check(r io.Reader, size int64) (uint64, error) {
 	}
 	switch want := binary.LittleEndian.Uint64(buf); {
 	case last != endOfDataset:
-		return 0, errors.New("it does not end as an RDB file")
+		return 0, errors.New("the file does not end with the RDB end marker")
 	case want == 0:
-		return 0, errors.New("it has no checksum (rdbchecksum)")
+		return 0, errors.New("the RDB file has no checksum (rdbchecksum)")
 	case want != crc:
-		return 0, fmt.Errorf("its checksum is %016x, and should be %016x", crc, want)
+		return 0, fmt.Errorf("the RDB file's checksum is %016x, but should be %016x", crc, want)
 	}
 	return crc, nil
 }

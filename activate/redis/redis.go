@@ -68,7 +68,7 @@ func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 // address returns where the server answers.
 func address(in activate.Instance) (string, error) {
 	if len(in.Spec.Ports) != 1 {
-		return "", fmt.Errorf("redis %q: it needs one port, and has %d", in.Service, len(in.Spec.Ports))
+		return "", fmt.Errorf("redis %q: the service needs exactly one port, but has %d", in.Service, len(in.Spec.Ports))
 	}
 	host := in.Spec.Host
 	if host == "" {
@@ -108,7 +108,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		return err
 	} else if w.aclFile != "" {
 		if _, err := firstUsers(in, w.aclFile); err != nil {
-			return fmt.Errorf("redis %q: its file of users: %w", in.Service, err)
+			return fmt.Errorf("redis %q: the ACL file: %w", in.Service, err)
 		}
 	}
 	if _, err := initial(in); err != nil {
@@ -133,7 +133,7 @@ func admits(in activate.Instance) error {
 	if err := errors.Join(err, wishErr); err != nil || w.password(in) != "" || len(own) > 0 || in.Spec.Host == "localhost" || host != nil && host.IsLoopback() {
 		return err
 	}
-	return fmt.Errorf("redis %q: without a password it accepts connections from its own machine only: set redisPassword, or say \"protected-mode no\" in a *.conf of the package", in.Service)
+	return fmt.Errorf("redis %q: without a password, Redis accepts connections from its own machine only: set redisPassword, or write \"protected-mode no\" in a *.conf of the package", in.Service)
 }
 
 // config returns the server's configuration. The package's comes first: the state's place and the address are ours.
@@ -205,7 +205,7 @@ func initial(in activate.Instance) (string, error) {
 		return "", err
 	}
 	if len(files) > 1 {
-		return "", fmt.Errorf("package of %q: %d datasets (*.rdb), one at most can be loaded", in.Service, len(files))
+		return "", fmt.Errorf("package of %q: it contains %d datasets (*.rdb), but only one can be loaded", in.Service, len(files))
 	}
 	return files[0], nil
 }

@@ -525,7 +525,7 @@ func TestNothingOfRootIsRead(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(in.Package, "a.conf"), []byte("aclfile "+name+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.Prepare(t.Context(), in); err == nil || !strings.Contains(err.Error(), "is not in its package") {
+		if err := r.Prepare(t.Context(), in); err == nil || !strings.Contains(err.Error(), "is not in the service's package") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

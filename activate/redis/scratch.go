@@ -47,7 +47,7 @@ func (s scratch) load(ctx context.Context, conf string, use func(*conn) error) (
 	err = fmt.Errorf("%w%s", err, complaints(log))
 	if !runner.Hindered(err) && !runner.ReportsShortage(log) {
 		if _, without := s.run(ctx, "dbfilename temp-absent.rdb\n", nil); without == nil {
-			return "", fmt.Errorf("the server cannot read the dataset: %w", err)
+			return "", fmt.Errorf("the Redis server cannot read the dataset: %w", err)
 		}
 	}
 	return "", activate.Untried(err)

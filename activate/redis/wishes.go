@@ -82,7 +82,7 @@ func (w wishes) checkPlaces(in activate.Instance) error {
 		}
 		path := filepath.Clean(d.args[0])
 		if d.name == "dir" && path != "." || d.name == "cluster-config-file" && !filepath.IsLocal(path) || d.name == "appenddirname" && (path == "." || path == "..") {
-			return fmt.Errorf("redis %q: %s: %s %q cannot be followed, because Isonomia keeps the data in the service's state: remove the line, and bring existing data with isonomia snapshots import",
+			return fmt.Errorf("redis %q: %s: %s %q cannot be used, because Isonomia keeps the data in the service's state directory: remove the line, and import existing data with isonomia snapshots import",
 				in.Service, d.place(), d.name, d.args[0])
 		}
 	}
@@ -177,7 +177,7 @@ func saveUsers(in activate.Instance, path string, b []byte, secret string) error
 // package needs --allow-root.
 func firstUsers(in activate.Instance, path string) ([]byte, error) {
 	if path = filepath.Clean(path); !strings.HasPrefix(path, in.Package+"/") && !in.Spec.MayBeRoot {
-		return nil, fmt.Errorf("aclfile %q is not in its package: put it there (or isonomia agent --allow-root)", path)
+		return nil, fmt.Errorf("aclfile %q is not in the service's package: put the file into the package (or use isonomia agent --allow-root)", path)
 	}
 	return os.ReadFile(path)
 }

@@ -122,7 +122,7 @@ func RunMigrations(ctx context.Context, in activate.Instance, dialect migration.
 	}
 	for _, f := range todo {
 		if !finished[f.Name] {
-			return fmt.Errorf("migration %s: its last statement does not end: is a quote or a transaction open?", f.Name)
+			return fmt.Errorf("migration %s: the last statement is not terminated: is a quote or a transaction still open?", f.Name)
 		}
 	}
 	return nil

@@ -268,7 +268,7 @@ func startPlainly(cmd *exec.Cmd) error {
 	return cmd.Start()
 }
 
-var errTimeout = errors.New("not done in time")
+var errTimeout = errors.New("the program did not finish in time")
 
 func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFunc, error) {
 	c.Dirs = slices.DeleteFunc(slices.Clone(c.Dirs), func(dir string) bool { return !filepath.IsAbs(dir) })

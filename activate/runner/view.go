@@ -86,12 +86,12 @@ func (v *View) enter(program string) (need []uintptr, err error) {
 		// Otherwise access(2) ignores that capability, and git takes its files for unreadable. The exec still drops all others.
 		_ = unix.Prctl(unix.PR_SET_SECUREBITS, secureNoSetuidFixup, 0, 0, 0)
 		if err := v.restrict(); err != nil {
-			return nil, fmt.Errorf("restrict a helper program to its files: the agent may not mount, and the kernel has no Landlock: %w", err)
+			return nil, fmt.Errorf("restrict a helper program to its files: the agent may not mount file systems, and the kernel has no Landlock: %w", err)
 		}
 	} else if err != nil {
 		return nil, fmt.Errorf("restrict a helper program to its files: %w", err)
 	} else if err := showProc(program); err != nil {
-		return nil, fmt.Errorf("make /proc for a helper program: %w", err)
+		return nil, fmt.Errorf("mount /proc for a helper program: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return nil, err

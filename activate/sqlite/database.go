@@ -135,7 +135,7 @@ func (d *database) checkLength(ctx context.Context, path string) error {
 		return err
 	}
 	if fi.Size()%page != 0 {
-		return fmt.Errorf("%w: its %d bytes end within a page", errDamaged, fi.Size())
+		return fmt.Errorf("%w: the file's size, %d bytes, is not a whole number of pages", errDamaged, fi.Size())
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 // Load replaces the state with the payload's database and its other files.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if fi, err := os.Lstat(filepath.Join(p.Dir, file)); err != nil || !fi.Mode().IsRegular() {
-		return fmt.Errorf("load %q: the snapshot has no file %q: it is not the state of a %s", in.Service, file, Type)
+		return fmt.Errorf("load %q: the snapshot has no file %q: it is not a snapshot of a service of type %s", in.Service, file, Type)
 	} else if p.Facts == nil && fi.Size() == 0 { // SQLite would take it for a new database
 		return fmt.Errorf("load %q: %s in the snapshot is empty", in.Service, file)
 	}

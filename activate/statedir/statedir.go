@@ -48,7 +48,7 @@ func (p Place) Find() (dir string, live bool, err error) {
 			return "", false, err
 		}
 		if !fi.IsDir() {
-			return "", false, fmt.Errorf("find state %q: not a directory", dir)
+			return "", false, fmt.Errorf("find the service's data at %q: not a directory", dir)
 		}
 		return dir, dir == p.Live(), nil
 	}
@@ -70,7 +70,7 @@ func (p Place) LeftByProcess() (bool, error) {
 	}
 	entries, err := os.ReadDir(string(p))
 	if len(entries) > 0 {
-		err = fmt.Errorf("%s belongs to user %d, not to root: if a process of that name has left its files there, move them away", p, ownerOf(fi).UID)
+		err = fmt.Errorf("%s belongs to user %d, not to root: if an earlier process service of the same name left its files in that directory, move them away", p, ownerOf(fi).UID)
 	}
 	return true, err
 }
@@ -80,7 +80,7 @@ func (p Place) LeftByProcess() (bool, error) {
 func (p Place) Make(fill func(dir string) error) error {
 	if _, live, err := p.Find(); err != nil || live {
 		if live {
-			err = errors.New("replace a state: it is live")
+			err = errors.New("replace the service's data: the data is live, and the service must be stopped first")
 		}
 		return err
 	}
@@ -181,7 +181,7 @@ func (p Place) Delete() error {
 		return err
 	}
 	if live {
-		return fmt.Errorf("delete state %q: it is live", p)
+		return fmt.Errorf("delete the service's data at %q: the data is live, and the service must be stopped first", p)
 	}
 	if err := Remove(p.fresh()); err != nil {
 		return err

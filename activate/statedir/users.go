@@ -19,7 +19,7 @@ type InUseError struct {
 }
 
 func (e *InUseError) Error() string {
-	return fmt.Sprintf("pid %d (%s) still has %s open: end it first", e.PID, e.Program, e.Path)
+	return fmt.Sprintf("pid %d (%s) still has %s open: stop that process first", e.PID, e.Program, e.Path)
 }
 
 // awaitUnused looks until no process has anything in dir open, or has it as its working directory.

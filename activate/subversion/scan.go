@@ -38,10 +38,10 @@ func scan(r io.Reader) (map[string]string, error) {
 		}
 		if v := record["Revision-number"]; v != "" {
 			if next == 1 && facts["youngest"] != "0" {
-				return nil, fmt.Errorf("the dump has revision %.20q where 0 should be", facts["youngest"])
+				return nil, fmt.Errorf("the Subversion dump has revision %.20q where revision 0 is expected", facts["youngest"])
 			}
 			if next > 0 && v != strconv.FormatInt(next, 10) {
-				return nil, fmt.Errorf("the dump has revision %.20q where %d should be", v, next)
+				return nil, fmt.Errorf("the Subversion dump has revision %.20q where revision %d is expected", v, next)
 			}
 			facts["youngest"] = v
 			next++
@@ -51,7 +51,7 @@ func scan(r io.Reader) (map[string]string, error) {
 		}
 	}
 	if facts["version"] == "" || facts["youngest"] == "" {
-		return nil, errors.New("the dump has no revision")
+		return nil, errors.New("the Subversion dump has no revision")
 	}
 	delete(facts, "version")
 	return facts, nil
@@ -78,7 +78,7 @@ func header(in *bufio.Reader) (map[string]string, error) {
 		}
 		name, value, ok := strings.Cut(text, ": ")
 		if !ok || n == maxHeaders {
-			return nil, fmt.Errorf("the dump has %.100q where a header should be", text)
+			return nil, fmt.Errorf("the dump has %.100q where a header is expected", text)
 		}
 		record[name] = value
 	}
@@ -90,7 +90,7 @@ func skip(in *bufio.Reader, length string) error {
 	}
 	n, err := strconv.ParseInt(length, 10, 64)
 	if err != nil || n < 0 {
-		return fmt.Errorf("the dump has a record of %.20q bytes", length)
+		return fmt.Errorf("the Subversion dump has a record with the invalid length %.20q", length)
 	}
 	if _, err := io.CopyN(io.Discard, in, n); err != nil {
 		return fmt.Errorf("the dump ends in the middle of a record: %w", noEOF(err))

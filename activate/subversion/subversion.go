@@ -189,7 +189,7 @@ func look(ctx context.Context, w work) (map[string]string, error) {
 		facts[name] = strings.TrimSpace(out)
 	}
 	if youngest(facts) < 0 || facts["uuid"] == "" {
-		return nil, fmt.Errorf("svnlook says that the youngest revision is %q, and the uuid %q", facts["youngest"], facts["uuid"])
+		return nil, fmt.Errorf("unexpected output from svnlook: the youngest revision is %q, and the uuid is %q", facts["youngest"], facts["uuid"])
 	}
 	return facts, nil
 }
@@ -218,7 +218,7 @@ func examine(ctx context.Context, w work, all bool) (map[string]string, error) {
 		return nil, err
 	}
 	if want := "* Verified revision " + facts["youngest"] + "."; said.line() != want {
-		return nil, fmt.Errorf("svnadmin ended with %.200q, not %q", said.line(), want)
+		return nil, fmt.Errorf("the last line of svnadmin's output is %.200q instead of %q", said.line(), want)
 	}
 	return facts, nil
 }

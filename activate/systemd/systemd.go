@@ -56,7 +56,7 @@ func New(dir string) *Module { return &Module{registry.Open(dir)} }
 // Available returns an error if this machine cannot run units for services.
 func Available() error {
 	if _, err := os.Stat(unitDir); err != nil { // as sd_booted(3)
-		return errors.New("systemd does not run here")
+		return errors.New("systemd is not running on this node")
 	}
 	if os.Geteuid() != 0 {
 		return errors.New("the agent is not root")
@@ -95,7 +95,7 @@ func unitsOf(in activate.Instance) ([]unit, error) {
 			}
 			path := filepath.Join(in.Package, dir, e.Name())
 			if fi, err := os.Stat(path); err != nil || !fi.Mode().IsRegular() || fi.Size() > maxUnit {
-				return nil, fmt.Errorf("unit %s is no file of at most %d bytes", e.Name(), maxUnit)
+				return nil, fmt.Errorf("unit %s is not a regular file of at most %d bytes", e.Name(), maxUnit)
 			}
 			text, err := os.ReadFile(path)
 			if err != nil {
@@ -107,7 +107,7 @@ func unitsOf(in activate.Instance) ([]unit, error) {
 			return all, nil
 		}
 	}
-	return nil, errors.New("its package has no units: files such as web.service, in its root or in etc/systemd/system")
+	return nil, errors.New("the service's package has no systemd units: add files such as web.service in the package's root or in etc/systemd/system")
 }
 
 // installed returns the names of the instance's units that are there, in the order in which they stop.
@@ -176,10 +176,10 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if !in.Spec.MayBeRoot {
-		return errors.New("units can get root's rights, and this node lets no service run as root: start its agent with --allow-root")
+		return errors.New("systemd units can get root privileges, and this node lets no service run as root: start the node's agent with --allow-root")
 	}
 	if len(in.Secrets) > 0 {
-		return errors.New("everybody on the node can read units: have the program read the secret from a file")
+		return errors.New("every user on the node can read systemd units, so they cannot contain secrets: make the program read the secret from a file")
 	}
 	units, err := unitsOf(in)
 	if err != nil {
@@ -196,7 +196,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	for _, name := range names {
 		has := there[name]
 		if has["LoadState"] != "" && has["LoadState"] != "not-found" && owner(name) != firstLine(in) {
-			return fmt.Errorf("unit %s is there already, in %s: give it another name", name, has["FragmentPath"])
+			return fmt.Errorf("systemd unit %s already exists, in %s: give the service's unit another name", name, has["FragmentPath"])
 		}
 	}
 	return nil
@@ -255,7 +255,7 @@ func ended(ctx context.Context, names []string) error {
 	}
 	for _, name := range names {
 		if has := all[name]; !runs(has) {
-			return fmt.Errorf("unit %s has ended: %s, exit status %s", name, has["Result"], has["ExecMainStatus"])
+			return fmt.Errorf("systemd unit %s has stopped: %s, exit status %s", name, has["Result"], has["ExecMainStatus"])
 		}
 	}
 	return nil

@@ -26,7 +26,7 @@ const (
 	maxEntries = 10_000_000
 	keptText   = 64 // bytes; the rest of a text is skipped
 
-	convert = "Convert it to SQL, and import that: pg_restore --create --file=dump.sql FILE."
+	convert = "Convert the dump to SQL, and import the SQL file: pg_restore --create --file=dump.sql FILE."
 )
 
 // Minor versions of the format.
@@ -112,9 +112,9 @@ func (c *check) custom(from io.Reader) error {
 	case r.err != nil:
 		return r.err
 	case major != 1 || minor < oldestFormat || minor > withRelKind || r.intSize != sizeOfInt || format != customFormat:
-		return &Refusal{fmt.Sprintf("the dump has version %d.%d of pg_dump's format %d, which is not known here", major, minor, format), convert}
+		return &Refusal{fmt.Sprintf("the dump has version %d.%d of pg_dump's format %d, which this release of Isonomia does not know", major, minor, format), convert}
 	case c.Newest != 0 && readers[minor] > c.Newest:
-		return &Refusal{fmt.Sprintf("reading the dump takes PostgreSQL %d, and the service's node has %d", readers[minor], c.Newest), convert}
+		return &Refusal{fmt.Sprintf("reading the dump requires PostgreSQL %d, but the service's node has %d", readers[minor], c.Newest), convert}
 	case minor >= withAlgorithm:
 		r.byte()
 	default:
@@ -136,7 +136,7 @@ func (r *customReader) entries() (withData map[int64]bool, has contents) {
 	withData = map[int64]bool{}
 	count := r.number()
 	if count < 0 || count > maxEntries {
-		r.fail(fmt.Errorf("it claims to have %d entries", count))
+		r.fail(fmt.Errorf("the dump's table of contents has an invalid number of entries (%d)", count))
 	}
 	for ; count > 0 && r.err == nil; count-- {
 		id := r.number()
@@ -176,7 +176,7 @@ func (r *customReader) blocks(awaited map[int64]bool) {
 				r.chunks()
 			}
 		default:
-			r.fail(errors.New("it has data of no entry"))
+			r.fail(errors.New("the dump has data that belongs to no entry in its table of contents"))
 		}
 		delete(awaited, id)
 	}

@@ -111,7 +111,7 @@ func damaged(err error) error {
 	if refusal, ok := errors.AsType[*Refusal](err); ok {
 		return refusal
 	}
-	return &Refusal{fmt.Sprintf("the file is damaged or cut off: %v", err), dumpAgain}
+	return &Refusal{fmt.Sprintf("the dump file is damaged or cut off: %v", err), dumpAgain}
 }
 
 // check is the inspection of one upload.
@@ -134,7 +134,7 @@ func (c *check) choose(head []byte) (file string, inspect func(io.Reader) error,
 		return PlainFile, c.script, nil
 	}
 	return "", nil, &Refusal{"the file is neither a tar archive nor a dump by " + programs[c.Type],
-		"Give a dump as that program writes it, or with gzip. Pipe other compressions through their program. Put other SQL into a tar archive, as " + PlainFile + "."}
+		"Give a dump as that program writes it, uncompressed or compressed with gzip. Decompress other formats first, for example in a pipe. Put other SQL into a tar archive, as " + PlainFile + "."}
 }
 
 var programs = map[string]string{types.PostgreSQL: "pg_dump", types.MySQL: "mysqldump"}
@@ -144,7 +144,7 @@ func (c *check) suits(typ string) error {
 	if typ == c.Type {
 		return nil
 	}
-	return &Refusal{fmt.Sprintf("the file is for a %s, and the service is a %s", typ, c.Type), "Name another service, or give a dump by " + programs[c.Type] + "."}
+	return &Refusal{fmt.Sprintf("the file is for a %s, and the service is a %s", typ, c.Type), "Specify another service, or give a dump made by " + programs[c.Type] + "."}
 }
 
 // archive inspects a tar archive: an export, or one with a dump.
@@ -179,7 +179,7 @@ func (c *check) archive(r io.Reader) error {
 	case known:
 		return nil
 	case byPgDump:
-		return &Refusal{"the archive has pg_dump's format tar or directory", convert}
+		return &Refusal{"the archive is in pg_dump's format tar or directory", convert}
 	}
-	return &Refusal{"the archive has neither an export of a database nor " + PlainFile, "Give the dump itself, or what isonomia snapshots export has written."}
+	return &Refusal{"the archive has neither an export of a database nor " + PlainFile, "Give the dump itself, or an archive that isonomia snapshots export has written."}
 }

@@ -63,7 +63,7 @@ func TestTakesWhatTheProgramsWrite(t *testing.T) {
 	}{
 		{postgres, plain, PlainFile, "records no locale"},
 		{postgres, strings.ReplaceAll(plain, "\n", "\r\n"), PlainFile, "records no locale"},
-		{Target{Type: types.PostgreSQL, Server: "postgresql 14.2"}, sample(t, "15.custom"), CustomFile, "the dump is of postgresql 15"},
+		{Target{Type: types.PostgreSQL, Server: "postgresql 14.2"}, sample(t, "15.custom"), CustomFile, "the dump is from postgresql 15"},
 		{postgres, sample(t, "15.custom"), CustomFile, ""},
 		{postgres, sample(t, "17.custom"), CustomFile, ""},
 		{postgres, tarred("./dump.sql", "CREATE TABLE t ();"), "", "records no locale"},
@@ -100,12 +100,12 @@ func TestRefusesWrongFiles(t *testing.T) {
 		{postgres, tarred(MySQLExport, "{}"), "is for a mysql-database"},
 		{postgres, tarred("photo.jpg", "x"), "neither an export"},
 		{postgres, tarred("toc.dat", "PGDMP"), "format tar or directory"},
-		{postgres, strings.Replace(custom, "PGDMP\x01", "PGDMP\x02", 1), "not known here"},
+		{postgres, strings.Replace(custom, "PGDMP\x01", "PGDMP\x02", 1), "this release of Isonomia does not know"},
 		{Target{Type: types.PostgreSQL, Newest: 15}, sample(t, "17.custom"), "takes PostgreSQL 17"},
 		{mariadb, custom, "is for a postgresql-database"},
 		{mariadb, maria[:len(maria)/2], "cut off"},
 		{mariadb, maria + strings.ReplaceAll(maria, "`shop`", "`other`"), "several databases"},
-		{Target{Type: types.MySQL, Server: "mariadb 9.1"}, maria, "the dump is of mariadb 10"},
+		{Target{Type: types.MySQL, Server: "mariadb 9.1"}, maria, "the dump is from mariadb 10"},
 	} {
 		_, _, _, err := receive(c.upload, c.to)
 		if refusal, ok := errors.AsType[*Refusal](err); !ok || !strings.Contains(refusal.Why, c.want) || refusal.Hint == "" {

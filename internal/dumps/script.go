@@ -59,7 +59,7 @@ func (c *check) script(r io.Reader) error {
 	}
 	d := dialectOf(head)
 	if c.Type == types.PostgreSQL && !createsDatabase.Match(head) {
-		c.warnings = append(c.warnings, fmt.Sprintf("the dump records no locale, so the order of texts may change: they will sort by %s; pg_dump --create and --format=custom record it",
+		c.warnings = append(c.warnings, fmt.Sprintf("the dump records no locale, so the sort order of text may change: text will be sorted by %s; pg_dump --create and --format=custom record the locale",
 			cmp.Or(c.Locale, "the server's default, since the service has no setting "+types.Locale.String())))
 	}
 	if d == nil {
@@ -69,7 +69,7 @@ func (c *check) script(r io.Reader) error {
 		return err
 	}
 	if bytes.Contains(d.title.Find(head), []byte("cluster")) {
-		return &Refusal{"the dump is of a whole server, by pg_dumpall", "Dump each database with pg_dump --format=custom, and import it into a service of its own."}
+		return &Refusal{"the dump was made by pg_dumpall, and contains a whole server", "Dump each database with pg_dump --format=custom, and import it into a service of its own."}
 	}
 	return d.readToEnd(in)
 }
@@ -94,11 +94,11 @@ func (c *check) comesFrom(product, version string) error {
 	if !strings.HasPrefix(c.Server, product+" ") || types.MajorVersion(from) <= types.MajorVersion(c.Server) {
 		return nil
 	}
-	why := fmt.Sprintf("the dump is of %.40s, and the server is %s", from, c.Server)
+	why := fmt.Sprintf("the dump is from %.40s, but the server is %s", from, c.Server)
 	if product != types.ProductPostgreSQL {
 		return &Refusal{why, "Upgrade the server first."}
 	}
-	c.warnings = append(c.warnings, why+": the restore fails if it uses something newer")
+	c.warnings = append(c.warnings, why+": the restore fails if the dump uses features of the newer version")
 	return nil
 }
 
@@ -115,7 +115,7 @@ func (d *dialect) readToEnd(in *bufio.Reader) error {
 			afterEnd = 0
 		case bytes.HasPrefix(line, []byte(d.database)):
 			if database != "" && (d == pgDump || database != string(line)) { // mysqldump returns to a database for its views
-				return &Refusal{"the dump has several databases", "Dump one of them, and import each into a service of its own."}
+				return &Refusal{"the dump has several databases", "Dump each database separately, and import each dump into a service of its own."}
 			}
 			database = string(line)
 		case d == pgDump && bytes.HasPrefix(line, []byte("-- ")):

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrNotRunning says that no server takes sessions.
-var ErrNotRunning = errors.New("server does not run on this node")
+var ErrNotRunning = errors.New("the database server does not run on this node")
 
 // Data are a server's files on this node. They need not exist.
 type Data interface {

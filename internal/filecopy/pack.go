@@ -38,7 +38,7 @@ func Pack(w io.Writer, from Place, name string, warn func(string)) error {
 var (
 	errSpecial = errors.New("not a file, a directory or a link")
 	errTooDeep = fmt.Errorf("more than %d directories deep", maxDepth)
-	errChanged = errors.New("it has changed while it was read: try again")
+	errChanged = errors.New("the file changed while it was read: try again")
 )
 
 type packer struct {
@@ -122,7 +122,7 @@ func (p packer) addDir(parent *os.Root, file string, h *tar.Header) error {
 			err = p.add(dir, e.Name(), info, name)
 		}
 		if errors.Is(err, fs.ErrNotExist) { // the service goes on working
-			p.warn(leftOut(name, errors.New("it was deleted meanwhile")))
+			p.warn(leftOut(name, errors.New("the file was deleted during the copy")))
 		} else if err != nil {
 			return err
 		}

@@ -65,7 +65,7 @@ func (p Place) open() (*os.Root, fs.FileInfo, error) {
 	case err == nil:
 		return root, info, nil
 	case !errors.As(err, new(syscall.Errno)): // os.Root's own refusal
-		err = fmt.Errorf("it leads out of %s: name the target by its absolute path", p.Dir)
+		err = fmt.Errorf("the path leads out of %s: specify the target by its absolute path", p.Dir)
 	}
 	root.Close()
 	return nil, nil, failure(p.String(), err)

@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-var errUnasked = errors.New("the archive has this, which is not part of what was asked for")
+var errUnasked = errors.New("the archive contains this entry, which is not part of what was asked for")
 
 // Unpack reads an archive with one file or tree of a name; for Contents, with any. As with cp -r, that goes into the destination
 // if this is a directory, and else becomes it. Each file appears whole or not at all, without its set-id bits.
 func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	if name != NameOf(name) || !filepath.IsLocal(name) {
-		return fmt.Errorf("%q cannot be the name of a file here", name)
+		return fmt.Errorf("%q is not a valid file name on this machine", name)
 	}
 	root, found, err := to.open()
 	if err != nil {
@@ -165,7 +165,7 @@ func (p Place) writeFile(root *os.Root, file string, h *tar.Header, content io.R
 
 func (p Place) chown(root *os.Root, file string, h *tar.Header) error {
 	if p.owners && root.Lchown(file, h.Uid, h.Gid) != nil {
-		return fmt.Errorf("it cannot get the owner %d:%d: copy it without --archive", h.Uid, h.Gid)
+		return fmt.Errorf("the file's owner cannot be set to %d:%d: copy the file without --archive", h.Uid, h.Gid)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func OfModel(system string, m *config.Model) api.Graph {
 // pinnedTo returns the instances of a service on a node. A model does not know a node's cores: one instance stands for all.
 func pinnedTo(node string, s *config.Service) (instances []api.GraphInstance) {
 	for index := range max(1, s.PerNode) {
-		r := api.GraphInstance{Node: node, Reasons: []string{"it is pinned to this node"}}
+		r := api.GraphInstance{Node: node, Reasons: []string{"the service is pinned to this node"}}
 		if s.PerNode > 0 {
 			r.Index = &index
 		}

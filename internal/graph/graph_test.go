@@ -126,15 +126,15 @@ service "web" {
   depends_on = ["db"]
   run { command = ["web", dep.db.path] }
 }`
-	equal(t, reasons(OfModel("shop", modeltest.Parse(t, model))), []string{"web@n2: it is pinned to this node"})
+	equal(t, reasons(OfModel("shop", modeltest.Parse(t, model))), []string{"web@n2: the service is pinned to this node"})
 
 	c := modeltest.NewCluster(t, 2)
 	c.Run(model)
 	equal(t, reasons(deployed(t, c)), []string{
-		"db@n2: it is pinned to n1, n2; its data are on this node; it is placed together with web; no other node suits it",
+		"db@n2: the service is pinned to n1, n2; its data are on this node; it is placed together with web; no other node suits it",
 		"logs@n1: it is wanted on every node that suits it",
 		"logs@n2: it is wanted on every node that suits it",
-		"web@n2: it is pinned to n2; it must be beside db, of which it uses dep.db.path; no other node suits it",
+		"web@n2: the service is pinned to n2; it must be beside db, of which it uses dep.db.path; no other node suits it",
 	})
 
 	c.Down("n1")

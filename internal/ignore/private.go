@@ -33,7 +33,7 @@ func (rules Rules) Warning(dir string) string {
 	}
 	slices.Sort(lines)
 	lines = slices.Compact(lines)
-	return fmt.Sprintf("the package in %q takes %s to the nodes. To prevent that, write %s into %s, one name on a line. If it is meant, write !%s",
+	return fmt.Sprintf("the package in %q includes %s, which will be uploaded to the nodes. To prevent that, write %s into %s, one name per line. If the upload is intended, write !%s",
 		dir, strings.Join(paths, ", "), strings.Join(lines, " and "), filepath.Join(dir, File), strings.Join(lines, " and !"))
 }
 

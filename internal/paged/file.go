@@ -146,7 +146,7 @@ func (f *File) load(x *frame) {
 	}
 	_, err := f.file.ReadAt(x.bytes[:], int64(x.number)*PageSize)
 	if err == nil && checksum(x.bytes) != f.checksums[x.number] {
-		err = errors.New("its bytes have changed")
+		err = errors.New("the file's content has changed")
 	}
 	if err != nil {
 		f.err = fmt.Errorf("%w in %s: %w", ErrLost, f.dir, err)

@@ -82,7 +82,7 @@ func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) 
 		case ctx.Err() != nil || err != nil:
 			return cmp.Or(ctx.Err(), err)
 		case !l.Runs() || min(time.Since(began), time.Since(spool.ModTime()).Abs()) > archiverTimeout:
-			return fmt.Errorf("the server has not copied segment %s to %s; its log says why", g, l.Spool())
+			return fmt.Errorf("the PostgreSQL server has not copied segment %s of its WAL to %s; see the service's log for the reason", g, l.Spool())
 		}
 	}
 	return nil
@@ -174,7 +174,7 @@ func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {
 		return err
 	}
 	if len(b) != segmentSize {
-		return fmt.Errorf("%w: segment %s in the spool has only %d bytes", engine.ErrGap, g, len(b))
+		return fmt.Errorf("%w: WAL segment %s in the spool directory has only %d bytes", engine.ErrGap, g, len(b))
 	}
 	return addFile(out, path.Join(walDir, g.String()), bytes.TrimRight(b, "\x00"))
 }

@@ -46,7 +46,7 @@ func (l Layout) WriteCommitRule(rule state.CommitRule) (changed bool, err error)
 		_, err = fmt.Sscanf(string(text), ruleHeader, &stored.Epoch, &stored.Index)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read the commit rule %s: %w", l.Conf(commitsFile), err)
+		return false, fmt.Errorf("read the settings for synchronous commits in %s: %w", l.Conf(commitsFile), err)
 	}
 	if rule.OlderThan(stored) {
 		return false, nil

@@ -118,7 +118,7 @@ func (s Server) settings(role Settings) (Settings, error) {
 		switch name := strings.ToLower(written); {
 		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // the module's own
 		case !settingName.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
-			return nil, fmt.Errorf("setting %q: PostgreSQL has no such name or value", written)
+			return nil, fmt.Errorf("setting %q: the name or the value is not valid for PostgreSQL", written)
 		case name == "max_slot_wal_keep_size" && strings.Contains(value, "-"):
 			return nil, fmt.Errorf("setting %s: without a limit, a dead replica would fill the disk", name)
 		case strengthens(name, strings.ToLower(value), owned[name]):

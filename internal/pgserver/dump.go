@@ -28,7 +28,7 @@ func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final b
 	case !there:
 		return activate.Payload{}, &activate.LostError{Service: in.Service, What: "there is no " + l.Data()}
 	case final && l.Runs():
-		return activate.Payload{}, fmt.Errorf("dump %q: a server still runs on its data", in.Service)
+		return activate.Payload{}, fmt.Errorf("dump %q: a PostgreSQL server still runs on the data directory", in.Service)
 	}
 	major, err := l.DataMajor()
 	p := activate.Payload{Dir: l.Data(), Facts: Facts(major), Live: !final}

@@ -28,7 +28,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
 	if err := pglocal.Greet(ctx, l.Sockets()); err != nil {
-		return fmt.Errorf("connect to the server: %w", err)
+		return fmt.Errorf("connect to the PostgreSQL server: %w", err)
 	}
 	pid, status := l.postmaster()
 	refusal := l.refusal(ctx)
@@ -41,7 +41,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("the server has refused sessions for %v: %w", timeout, refusal)
+			return fmt.Errorf("the PostgreSQL server has refused sessions for %v: %w", timeout, refusal)
 		}
 		if err := l.refusal(ctx); err == nil && ctx.Err() == nil {
 			return nil

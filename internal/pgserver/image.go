@@ -99,15 +99,15 @@ func (s Server) checkImage() error {
 	}
 	for _, name := range imagePrograms {
 		if _, err := s.image.Find(s.program(name)); err != nil {
-			return fmt.Errorf("its image lacks the program %s, which replicas need", name)
+			return fmt.Errorf("the service's image lacks the program %s, which replicas need", name)
 		}
 	}
 	if shared := s.In.Spec.Launch.Binds.FirstShared(); shared != s.image.Volume.Shared {
-		return fmt.Errorf("its data directory %s is not in its volume %s: mount that there", s.image.DataDir, shared)
+		return fmt.Errorf("PostgreSQL's data directory %s is not in the service's volume %s: mount the volume at the data directory", s.image.DataDir, shared)
 	}
 	for _, declared := range s.In.Spec.Launch.OwnPorts() {
 		if strconv.Itoa(declared) != s.image.port {
-			return fmt.Errorf("it listens on port %s, not on %d: name that port in expose, or in a model with to", s.image.port, declared)
+			return fmt.Errorf("PostgreSQL listens on port %s, not on %d: list PostgreSQL's port in expose, or, in an HCL model, set the port's attribute \"to\"", s.image.port, declared)
 		}
 	}
 	for _, name := range []string{"archive_command", "archive_library", "primary_conninfo", "synchronous_standby_names"} {
@@ -125,5 +125,5 @@ func (s Server) checkImageOpens(major int) error {
 	if major == s.Major {
 		return nil
 	}
-	return fmt.Errorf("its image cannot open its data: it has PostgreSQL %d, and they are of %d. Keep the image that wrote them, or load a dump into a new service", s.Major, major)
+	return fmt.Errorf("the service's image cannot open its data: the image has PostgreSQL %d, but the data is from version %d. Keep the image that wrote the data, or load a dump into a new service", s.Major, major)
 }

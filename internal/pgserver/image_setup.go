@@ -44,13 +44,13 @@ func (m *Module) awaitEntryPoint(ctx context.Context, fresh Layout, in activate.
 		r, launched, err := m.setups.Launched(ctx, in)
 		switch pid, status := fresh.postmaster(); {
 		case err != nil || !launched:
-			return cmp.Or(err, errors.New("the entry point ended with the keeper"))
+			return cmp.Or(err, errors.New("the image's entry point was stopped because the keeper process exited"))
 		case r.Exit != nil:
 			output, _ := m.setups.Output(ctx, in) // the error is of use without it
-			return &activate.ExitedError{Exit: *r.Exit, Output: output, Cause: "if its entry point needs root, deploy it once without replicas"}
+			return &activate.ExitedError{Exit: *r.Exit, Output: output, Cause: "if the image's entry point needs root, deploy the service once without replicas"}
 		case pid == r.PID && status == "ready":
 			return nil
 		}
 	}
-	return fmt.Errorf("the entry point did not exec the server within %v: deploy it once without replicas", within)
+	return fmt.Errorf("the image's entry point did not exec the PostgreSQL server within %v: deploy the service once without replicas", within)
 }

@@ -32,10 +32,10 @@ func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir stri
 		return err
 	}
 	if spaces, _ := os.ReadDir(filepath.Join(dir, "pg_tblspc")); len(spaces) > 0 {
-		return errors.New("they have tablespaces, which replicas do not support: move the tables to pg_default, and drop those")
+		return errors.New("the PostgreSQL data has tablespaces, which replicas do not support: move the tables to pg_default, and drop the tablespaces")
 	}
 	if _, err := os.Readlink(filepath.Join(dir, walDir)); err == nil {
-		return fmt.Errorf("their %s is a link: stop the server, and move the directory into its place", walDir)
+		return fmt.Errorf("%s in the data directory is a symbolic link: stop the server, and replace the link with the directory that it points to", walDir)
 	}
 	version, err := statedir.ReadFile(filepath.Join(dir, versionFile), maxNote)
 	return cmp.Or(err, s.checkImageOpens(pglocal.Major(string(version))))
@@ -57,11 +57,11 @@ func (s Server) dataIn(dir string) (string, error) {
 		return dir, nil
 	}
 	if other := firstFileBeside(dir, s.image.place); other != "" {
-		return "", fmt.Errorf("the volume has %.200q outside the data directory %s, and replicas keep only that: move the file", other, s.image.DataDir)
+		return "", fmt.Errorf("the volume has %.200q outside the data directory %s, and replicas keep only the data directory: move the file", other, s.image.DataDir)
 	}
 	data := filepath.Join(statedir.RealPath(dir), s.image.place)
 	if resolved, err := filepath.EvalSymlinks(data); err != nil || resolved != data {
-		return "", fmt.Errorf("the volume has no directory %q, or a link in its place", s.image.place)
+		return "", fmt.Errorf("the volume has no directory %q, or has a symbolic link in its place", s.image.place)
 	}
 	return data, nil
 }
@@ -86,7 +86,7 @@ func firstFileBeside(dir, place string) (found string) {
 func (m *Module) FillVolume(stateDir, dir string) error {
 	l := Layout(stateDir)
 	if role, err := l.Role(); err != nil || role != engine.Primary || l.Runs() {
-		return cmp.Or(err, errors.New("they are in use, or have not been the primary's yet: let the server start once more with replicas"))
+		return cmp.Or(err, errors.New("the PostgreSQL data is in use, or has not yet been used by a primary: let the server start once more with replicas"))
 	}
 	place, err := os.ReadFile(l.Conf(placeFile))
 	if err != nil {

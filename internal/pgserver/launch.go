@@ -136,7 +136,7 @@ func (l Layout) ClearStale() error {
 // Ping returns nil if the server answers, as a primary or as a standby. It commits nothing.
 func (l Layout) Ping(ctx context.Context) error {
 	if _, status := l.postmaster(); status == "starting" { // each refused session would be a line in its log
-		return errors.New("the server is starting or recovering")
+		return errors.New("the PostgreSQL server is starting or recovering")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()

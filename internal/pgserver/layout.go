@@ -84,7 +84,7 @@ func (l Layout) note(name string) (string, error) {
 func (l Layout) DataMajor() (int, error) {
 	text, err := l.note(versionFile)
 	if err == nil && pglocal.Major(text) == 0 {
-		err = fmt.Errorf("%s in %s names no version", versionFile, l.Data())
+		err = fmt.Errorf("%s in %s contains no version", versionFile, l.Data())
 	}
 	return pglocal.Major(text), err
 }
@@ -93,7 +93,7 @@ func (l Layout) DataMajor() (int, error) {
 func (l Layout) Lineage() (string, error) {
 	lineage, err := l.note(lineageFile)
 	if err == nil && !lineageForm.MatchString(lineage) {
-		return "", fmt.Errorf("%s in %s is damaged: restore the server", lineageFile, l.Data())
+		return "", fmt.Errorf("%s in %s is damaged: restore the PostgreSQL server from a snapshot", lineageFile, l.Data())
 	}
 	return lineage, err
 }

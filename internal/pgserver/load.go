@@ -37,7 +37,7 @@ UPDATE pg_subscription SET subenabled = false;
 // Load recovers a payload beside the present data, gives it a new lineage, and swaps it in.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if Layout(in.StateDir).Runs() {
-		return fmt.Errorf("load the data of %q: a server still runs on them", in.Service)
+		return fmt.Errorf("load the data of %q: a PostgreSQL server still runs on the data directory", in.Service)
 	}
 	s, err := Open(ctx, in)
 	if err != nil {
@@ -111,10 +111,10 @@ func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error)
 func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 	major, err := s.DataMajor()
 	if err != nil {
-		return s, fmt.Errorf("the snapshot is no data directory of PostgreSQL: %w", err)
+		return s, fmt.Errorf("the snapshot is not a PostgreSQL data directory: %w", err)
 	}
 	if major > s.Major {
-		return s, fmt.Errorf("%w: the snapshot is of PostgreSQL %d, and the server has version %d", activate.ErrUntried, major, s.Major)
+		return s, fmt.Errorf("%w: the snapshot is from PostgreSQL %d, but the server has version %d", activate.ErrUntried, major, s.Major)
 	}
 	if s, err = s.WithMajor(ctx, major); err != nil {
 		return s, activate.Untried(err)
@@ -199,7 +199,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 	}
 	end, ok := parseSegment(name)
 	if !ok || !r.archive {
-		return r, errors.Join(fmt.Errorf("the chain lacks its backup_label, or %s names no segment", endFile), err)
+		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot has no backup_label, or its file %s specifies no WAL segment", endFile), err)
 	}
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
 	text, err := s.note(engine.TargetFile)
@@ -228,7 +228,7 @@ func (s Server) replay(ctx context.Context, r recovery) error {
 	c.Isolated, c.Stdin = true, strings.NewReader(r.statements)
 	said, err := runner.Output(ctx, c)
 	if err == nil && strings.Contains(said, fellShort) {
-		err = errors.New("the recovery stopped before the end of the chain: its WAL is damaged or incomplete")
+		err = errors.New("PostgreSQL's recovery stopped before the end of the snapshot: the snapshot's WAL is damaged or incomplete")
 	}
 	return err
 }
@@ -241,7 +241,7 @@ func (s Server) finishRecovery(ctx context.Context) error {
 	}
 	redo, status, size := control["Latest checkpoint's REDO WAL file"], control["Database cluster state"], control["Bytes per WAL segment"]
 	if _, ok := parseSegment(redo); !ok || status != "shut down" || size != fmt.Sprint(segmentSize) {
-		return fmt.Errorf("the recovered data are %q, with segments of %s bytes; they must be shut down, with %d", status, size, segmentSize)
+		return fmt.Errorf("the recovered data directory is in the state %q, with WAL segments of %s bytes; it must be shut down, with segments of %d bytes", status, size, segmentSize)
 	}
 	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
 	files, err := os.ReadDir(filepath.Join(s.Data(), walDir))

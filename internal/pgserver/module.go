@@ -89,7 +89,7 @@ func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 func (m *Module) Delete(_ context.Context, in activate.Instance) error {
 	l := Layout(in.StateDir)
 	if l.Runs() {
-		return &activate.NotGarbageError{Service: in.Service, Reason: "a server runs on its data"}
+		return &activate.NotGarbageError{Service: in.Service, Reason: "a PostgreSQL server runs on the data directory"}
 	}
 	there, err := l.HasData()
 	if there {

@@ -39,7 +39,7 @@ func TestPrepareRefuses_Long(t *testing.T) {
 	r := newRig(t)
 	r.must(r.Prepare(t.Context(), r.in), r.Create(t.Context(), r.in), r.Prepare(t.Context(), r.in))
 	for _, c := range [][3]string{{"work_mem", "lots", `its settings: invalid value for parameter "work_mem"`}, {"wrok_mem", "1MB", `unrecognized configuration parameter "wrok_mem"`},
-		{"include", "other.conf", "no such name"}, {"max_slot_wal_keep_size", "-1", "fill the disk"}, {"postgresqlVersion", "99", "programs of PostgreSQL 99"},
+		{"include", "other.conf", "not valid for PostgreSQL"}, {"max_slot_wal_keep_size", "-1", "fill the disk"}, {"postgresqlVersion", "99", "programs of PostgreSQL 99"},
 		{"shared_preload_libraries", "absent", `"absent"`}, {"max_connections", "2", "max_connections"}} {
 		r.in.Settings = map[string]string{c[0]: c[1]}
 		r.refused(r.Prepare(t.Context(), r.in), c[2])
@@ -58,7 +58,7 @@ func TestServerLife_Long(t *testing.T) {
 	if _, err := r.layout().Ask(ctx, "ALTER SYSTEM SET synchronous_standby_names = ''"); err == nil {
 		t.Error("ALTER SYSTEM is allowed")
 	}
-	r.refused(r.Delete(ctx, r.in), "a server runs")
+	r.refused(r.Delete(ctx, r.in), "a PostgreSQL server runs")
 
 	r.want("postgres", "CREATE TABLE public.t AS SELECT 7", "")
 	pid, _ := r.layout().postmaster()

@@ -18,7 +18,7 @@ import (
 // Prepare checks the programs, the settings and the port.
 func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if len(in.Spec.Ports) != 1 {
-		return fmt.Errorf("postgresql %q: it needs one port, and has %d", in.Service, len(in.Spec.Ports))
+		return fmt.Errorf("postgresql %q: the service needs exactly one port, but has %d", in.Service, len(in.Spec.Ports))
 	}
 	s, err := Open(ctx, in)
 	if err == nil {
@@ -79,7 +79,7 @@ func (s Server) probeSetting(data Layout) string {
 // explainFull says what to do if a program has failed for lack of space.
 func (l Layout) explainFull(err error) error {
 	if err != nil && strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) {
-		return fmt.Errorf("the disk of %s is full: make room on it (%w)", l, syscall.ENOSPC)
+		return fmt.Errorf("the disk of %s is full: make room on that disk (%w)", l, syscall.ENOSPC)
 	}
 	return err
 }

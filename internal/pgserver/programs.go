@@ -63,7 +63,7 @@ func FindPrograms(ctx context.Context, named string, major int) (Programs, error
 	if major != 0 {
 		wanted += fmt.Sprint(" ", major)
 	}
-	return Programs{}, fmt.Errorf("this node lacks the server programs of %s: install them, or name their directory in the setting %s%s", wanted, types.PostgreSQLPrograms, others)
+	return Programs{}, fmt.Errorf("this node lacks the server programs of %s: install them, or specify their directory in the setting %s%s", wanted, types.PostgreSQLPrograms, others)
 }
 
 // askedPrograms has an asked for each directory, so that a switchover need not wait for the answer.

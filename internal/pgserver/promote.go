@@ -75,9 +75,9 @@ func (s Server) checkDemotion() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // a snapshot has brought the data
 	case err != nil:
-		return fmt.Errorf("read %s: %w; remove it if isonomia status names this node as the primary", s.Conf(demotedFile), err)
+		return fmt.Errorf("read %s: %w; remove that file if isonomia status shows this node as the primary", s.Conf(demotedFile), err)
 	case s.In.Commits.OlderThan(demoted):
-		return errors.New("this node has become a replica since, and waits to hear from the cluster")
+		return errors.New("this node has become a replica in the meantime, and is waiting for newer information from the cluster")
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (m *Module) finishPromotion(ctx context.Context, s Server) error {
 	}
 	err := s.AwaitReady(ctx, m.run, func(ctx context.Context) error {
 		if _, status := s.postmaster(); status != "ready" {
-			return errors.New("the server replays its WAL")
+			return errors.New("the PostgreSQL server is replaying its WAL")
 		}
 		return s.Reload(ctx) // one that an earlier agent has launched may have an older rule
 	})

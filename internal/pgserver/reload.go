@@ -66,12 +66,12 @@ func (s Server) awaitReload(ctx context.Context, mark string) error {
 		case err == nil && rows[0][0] == "true":
 			return nil
 		case err == nil:
-			admitted, err = time.Now(), errors.New("it has the old ones: see its log")
+			admitted, err = time.Now(), errors.New("the old settings are still in effect: see the service's log")
 		case pglocal.IsBusy(err):
 			admitted = time.Now()
 		}
 		if ctx.Err() != nil || time.Since(admitted) > reloadPatience {
-			return fmt.Errorf("the server does not answer with its new settings: %w", err)
+			return fmt.Errorf("the PostgreSQL server does not answer with its new settings: %w", err)
 		}
 	}
 }

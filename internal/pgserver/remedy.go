@@ -73,29 +73,29 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 	fork, forked := o.Forks[d.timeline]
 	switch {
 	case d.role == engine.NoData:
-		return engine.Clone, "the node had no copy"
+		return engine.Clone, "the node had no copy of the data"
 	case d.lineage != o.Lineage:
 		return engine.Clone, "the primary's data had been replaced"
 	case d.role == engine.Promoting, !forked && (d.role == engine.Primary || d.timeline != o.Timeline):
-		return engine.Clone, "its timeline was not in the primary's history"
+		return engine.Clone, "the replica's timeline was not in the primary's history"
 	case d.role == engine.Primary && d.suspect: // a rewind would keep the damage, and the replica would seem sound
-		return engine.Clone, "it had failed as the primary"
+		return engine.Clone, "the replica had earlier failed as the primary"
 	case d.role == engine.Primary && d.end < fork: // pg_rewind would take them for an ancestor, although their pages may be newer
-		return engine.Clone, "it had lost the end of its WAL"
+		return engine.Clone, "the replica had lost the end of its WAL"
 	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
-		return engine.Demote, "it has handed over all its WAL"
+		return engine.Demote, "the former primary has handed over all its WAL"
 	case d.role == engine.Primary && fork < o.Oldest, d.replay.Starved && d.replay.Position < o.Oldest:
-		return engine.Clone, "the primary no longer had the WAL that it needed"
+		return engine.Clone, "the primary no longer had the WAL that the replica needed"
 	case d.role == engine.Primary:
-		return engine.Rewind, "it had been the primary"
+		return engine.Rewind, "the replica had been the primary"
 	case forked && d.end > fork: // it is saved first, and may not have replayed that far
-		return engine.Clone, "it had WAL that the primary had lost"
+		return engine.Clone, "the replica had WAL that the primary had lost"
 	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind goes by the checkpoint
-		return engine.Clone, "it was ahead of the new primary"
+		return engine.Clone, "the replica was ahead of the new primary"
 	case forked && d.replay.Position > fork:
-		return engine.Rewind, "it was ahead of the new primary"
+		return engine.Rewind, "the replica was ahead of the new primary"
 	case d.broken:
-		return engine.Clone, "its standby did not work"
+		return engine.Clone, "the replica's standby server did not work"
 	}
 	return engine.Follow, ""
 }

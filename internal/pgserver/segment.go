@@ -57,7 +57,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 		}
 	}
 	if !related || next <= first.number || next > end.number {
-		return nil, fmt.Errorf("%w: segment %s does not descend from %s", engine.ErrGap, end, last)
+		return nil, fmt.Errorf("%w: WAL segment %s does not continue the history of segment %s", engine.ErrGap, end, last)
 	}
 	for ; next <= end.number; next++ {
 		for len(history) > 0 && history[0].number <= next {
@@ -68,7 +68,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 			g.timeline = history[0].timeline
 		}
 		if !has(g) {
-			return nil, fmt.Errorf("%w: segment %s is not in this node's spool", engine.ErrGap, g)
+			return nil, fmt.Errorf("%w: WAL segment %s is not in this node's spool directory", engine.ErrGap, g)
 		}
 		needed = append(needed, g)
 	}

@@ -56,7 +56,7 @@ func (s Server) prepareSpool() error {
 	}
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(s.Spool(), &fs); err != nil {
-		return fmt.Errorf("ask for the size of %s: %w", s.Spool(), err)
+		return fmt.Errorf("query the size of %s: %w", s.Spool(), err)
 	}
 	return s.WriteConf(spoolScript, fmt.Sprintf("reserve=%d\n%s", budget.Reserve(int64(fs.Blocks)*fs.Bsize), spoolProgram))
 }

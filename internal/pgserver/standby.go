@@ -256,7 +256,7 @@ func (s Standby) limits(ctx context.Context) (args []string, err error) {
 // Replay asks the standby. It fails until the data are consistent.
 func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 	if _, status := l.postmaster(); status != "ready" {
-		return engine.Replay{}, errors.New("the standby does not take queries")
+		return engine.Replay{}, errors.New("the PostgreSQL standby does not accept queries")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()

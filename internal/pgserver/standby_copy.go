@@ -31,7 +31,7 @@ func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 		return err
 	}
 	if s.Runs() {
-		return fmt.Errorf("a server that Isonomia did not start runs in %s: stop it", s.Data())
+		return fmt.Errorf("a PostgreSQL server that Isonomia did not start runs in %s: stop that server", s.Data())
 	}
 	if err := s.m.Deactivate(s.In); err != nil {
 		return s.explainFull(err)
@@ -110,7 +110,7 @@ func (s Server) checkRewound(ctx context.Context) error {
 			}
 		}
 		if _, err := os.Lstat(filepath.Join(s.Data(), walDir, g.String())); err != nil {
-			return fmt.Errorf("%w: the primary has dropped segment %s", engine.ErrGap, g)
+			return fmt.Errorf("%w: the primary has already removed WAL segment %s", engine.ErrGap, g)
 		}
 	}
 	return nil
@@ -139,7 +139,7 @@ func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source,
 		return fmt.Errorf("%s: %w", program, err)
 	}
 	if lineage, err := fresh.Lineage(); err != nil || lineage != from.Lineage {
-		return errors.Join(errors.New("the primary's data were replaced meanwhile"), err)
+		return errors.Join(errors.New("the primary's data was replaced during the copy"), err)
 	}
 	return fresh.makeReplica()
 }
@@ -162,7 +162,7 @@ func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)
 		case err != nil:
 			return err
 		case !launched:
-			return errors.New("it ended with the keeper")
+			return errors.New("the copy was stopped because the keeper process exited")
 		case r.Exit == nil:
 		case r.Exit.Status() == 0:
 			return nil

@@ -147,7 +147,7 @@ func (s Server) LastCheckpoint(ctx context.Context) (Checkpoint, error) {
 	timeline, err := strconv.ParseUint(fields["Latest checkpoint's TimeLineID"], 10, 32)
 	c := Checkpoint{parsePosition(fields["Latest checkpoint location"]), uint32(timeline), fields["Database cluster state"] == "shut down"}
 	if err != nil || c.Position == 0 {
-		return Checkpoint{}, fmt.Errorf("the control file in %s names no checkpoint", s.Data())
+		return Checkpoint{}, fmt.Errorf("PostgreSQL's control file in %s specifies no checkpoint", s.Data())
 	}
 	return c, nil
 }

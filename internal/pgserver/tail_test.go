@@ -91,7 +91,7 @@ func TestChainGrowsWithinASegment_Long(t *testing.T) {
 	_, err = chain.rows(a, func(dir string) error {
 		return os.Truncate(filepath.Join(dir, walDir, segment{1, uint64(later.Tail) / segmentSize}.String()), int64(earlier.Tail%segmentSize))
 	})
-	a.refused(err, "before the end of the chain")
+	a.refused(err, "before the end of the snapshot")
 
 	b.awaitRows(a, "1 2 3")
 	b.must(b.StopStandby(ctx, b.in))

@@ -30,7 +30,7 @@ var unlogged = Settings{"fsync": "off", "full_page_writes": "off", "wal_level": 
 func (s Server) checkUpgrade(ctx context.Context) error {
 	if major, _ := s.DataMajor(); s.In.Known && major != 0 && major < s.Major { // Start reports missing data
 		if _, err := s.WithMajor(ctx, major); err != nil {
-			return fmt.Errorf("an upgrade needs both versions: %w", err)
+			return fmt.Errorf("an upgrade of PostgreSQL needs both the old and the new version on the node: %w", err)
 		}
 	}
 	return nil
@@ -43,7 +43,7 @@ func (s Server) upgrade(ctx context.Context) error {
 		return err
 	}
 	if major > s.Major {
-		return fmt.Errorf("the data of %s are of PostgreSQL %d, which version %d cannot read: set version = %[2]d, or restore a snapshot from before the upgrade", s.In.Service, major, s.Major)
+		return fmt.Errorf("the data of %s is from PostgreSQL %d, which version %d cannot read: set version = %[2]d, or restore a snapshot from before the upgrade", s.In.Service, major, s.Major)
 	}
 	return s.convert(ctx, major)
 }

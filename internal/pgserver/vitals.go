@@ -22,7 +22,7 @@ const lostDatabases = `(SELECT coalesce(string_agg(datname, ', '), '') FROM pg_d
 		WHERE coalesce((pg_stat_file(format('base/%s/%s', oid, file), true)).size, 0) = 0))`
 
 func filesLost(databases string) error {
-	return fmt.Errorf("it has lost the files of %.200s", databases)
+	return fmt.Errorf("the PostgreSQL server has lost the files of %.200s", databases)
 }
 
 // Vitals implements engine.Member. It writes no WAL.
@@ -42,7 +42,7 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	case err == nil && rows[0][2] != "":
 		return state.Vitals{Fault: filesLost(rows[0][2]).Error()}
 	case err == nil && rows[0][1] == "true":
-		return state.Vitals{Stall: "its disk does not take the WAL", Progress: rows[0][0]}
+		return state.Vitals{Stall: "its disk does not accept writes to the WAL", Progress: rows[0][0]}
 	case err == nil || isForLoad(err) && brief.Err() == nil:
 		return state.Vitals{}
 	case brief.Err() == nil && errors.Is(err, pglocal.ErrNotRunning):
@@ -54,7 +54,7 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	case l.greets(ctx, greetTimeout) || l.greets(ctx, time.Second): // the whole machine may have been paused during the first try
 		return state.Vitals{}
 	}
-	return state.Vitals{Stall: "its server takes no connection"}
+	return state.Vitals{Stall: "its server accepts no connections"}
 }
 
 func (l Layout) greets(ctx context.Context, within time.Duration) bool {

@@ -42,7 +42,7 @@ var (
 func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	role, err := l.Role()
 	if err == nil && role == engine.NoData {
-		err = errors.New("it has no data")
+		err = errors.New("this node has no data of the PostgreSQL server")
 	}
 	if err == nil {
 		c.Lineage, err = l.Lineage()
@@ -71,7 +71,7 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 		return c, fmt.Errorf("read the WAL in %s: %w", l.Data(), err)
 	}
 	if c.Timeline, c.End = w.timeline, w.end; c.End == checkpoint {
-		return c, fmt.Errorf("the WAL in %s lacks the checkpoint that its control file names", l.Data())
+		return c, fmt.Errorf("the WAL in %s lacks the checkpoint that the control file specifies", l.Data())
 	}
 	return c, nil
 }

@@ -16,8 +16,8 @@ import (
 
 // Reasons to end a scan, for errors.Is.
 var (
-	ErrSpecialFile = errors.New("neither file, directory nor symlink: a package can not hold it")
-	ErrChanged     = errors.New("changed while it was read")
+	ErrSpecialFile = errors.New("not a file, directory or symlink, so a package cannot contain it")
+	ErrChanged     = errors.New("the file changed while it was read")
 )
 
 const (

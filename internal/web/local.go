@@ -57,7 +57,7 @@ func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) 
 
 func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, error) {
 	if subtle.ConstantTimeCompare([]byte(token), []byte(l.token)) != 1 {
-		return nil, &api.Error{Code: api.CodeDenied, Message: "refused: the token is missing or wrong", Hint: "Open the whole URL that isonomia ui has printed. Each start makes a new one."}
+		return nil, &api.Error{Code: api.CodeDenied, Message: "refused: the token is missing or wrong", Hint: "Open the whole URL that isonomia ui has printed. Each start of isonomia ui creates a new token."}
 	}
 	return ctx, nil
 }

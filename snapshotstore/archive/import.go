@@ -75,7 +75,7 @@ func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) er
 		if opts.File != "" {
 			err = m.onlyFile(opts.File, r)
 		} else if err = m.run(tar.NewReader(tail)); err == nil && !tail.ended() {
-			err = fmt.Errorf("%w: it was cut: its end mark is missing", ErrTar)
+			err = fmt.Errorf("%w: the archive is truncated: its end marker is missing", ErrTar)
 		}
 		if err == nil {
 			out.Root, err = m.root()

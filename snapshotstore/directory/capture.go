@@ -122,7 +122,7 @@ func (s *scan) addEncoded(to *tree.DirWriter, at int64) error {
 	for from := tree.NewDecoder(encoded, tree.Snapshot); from.More(); {
 		e := from.Entry()
 		if from.Failed() {
-			return errors.New("it has an entry that no snapshot can hold")
+			return errors.New("the directory has an entry that a snapshot cannot contain")
 		}
 		if err := to.Add(&e, tree.ID{}); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrExists means that the destination exists and is not the requested tree.
-var ErrExists = errors.New("destination exists and is not this tree")
+var ErrExists = errors.New("the destination already exists, with different content")
 
 // Materialise unpacks a package as the directory dest. Files have mode 0444 or 0555, directories 0555.
 //

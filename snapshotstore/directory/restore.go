@@ -104,7 +104,7 @@ func (w *Writer) warm(ctx context.Context, t *target, top *tree.Entry, x *writin
 	}
 	if stays {
 		if err := x.next.Commit(cached); err != nil {
-			w.Log.Warn("cache of a warm copy not written", "dest", t.dest, "error", err)
+			w.Log.Warn("cannot write the scan cache for data that was unpacked ahead of a move", "dest", t.dest, "error", err)
 		}
 	}
 	return nil
@@ -211,7 +211,7 @@ func (w *Writer) Previous(dest string) (kept []string, err error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list previous states of %q: %w", dest, err)
+		return nil, fmt.Errorf("list the previous data directories of %q: %w", dest, err)
 	}
 	for i, name := range kept {
 		kept[i] = filepath.Join(filepath.Dir(t.dest), name)
@@ -228,7 +228,7 @@ func (w *Writer) RemovePrevious(dest string) error {
 		err = t.removePrevious()
 	}
 	if err != nil {
-		return fmt.Errorf("remove previous states of %q: %w", dest, err)
+		return fmt.Errorf("remove the previous data directories of %q: %w", dest, err)
 	}
 	return nil
 }

@@ -391,7 +391,7 @@ func (d *scanDir) lookKind(rel string, x *item) (err error) {
 		if d.preview != nil {
 			break
 		}
-		d.opts.Log.Warn("left out of the snapshot: neither file, directory, symlink nor fifo", "path", rel)
+		d.opts.Log.Warn("a path is left out of the snapshot, because it is not a file, directory, symlink or fifo", "path", rel)
 	}
 	x.Mode, x.Meta = x.stat.mode, x.stat.meta()
 	return err

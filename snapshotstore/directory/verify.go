@@ -205,7 +205,7 @@ func (d *verifyDir) compare(e *tree.Entry) ([]string, error) {
 		}
 		return nil, nil
 	case st.kind != e.Kind:
-		return []string{"not of the same kind"}, nil
+		return []string{"not the same type of file"}, nil
 	case e.Kind == tree.File:
 		return d.compareFile(e)
 	}
@@ -252,7 +252,7 @@ func (d *verifyDir) compareFile(e *tree.Entry) ([]string, error) {
 	}
 	at, same, err := d.content(f, &st, e)
 	if err == nil && !same && st.size >= e.Size {
-		what = append(what, fmt.Sprintf("other content, in or after byte %d", at))
+		what = append(what, fmt.Sprintf("different content, at or after byte %d", at))
 	}
 	return what, err
 }

@@ -249,7 +249,7 @@ func (e *existingFile) reads(l tree.Leaf) (bool, error) {
 	case l.At+l.Bytes > e.size:
 		return false, nil
 	case l.Bytes > tree.MaxChunk && !l.ID.IsZero():
-		return false, &tree.Error{ID: l.ID, Reason: "longer than a chunk can be"}
+		return false, &tree.Error{ID: l.ID, Reason: "larger than the maximum size of a chunk"}
 	}
 	buf := chunkBuffers.Get().(*[tree.MaxChunk]byte)
 	defer chunkBuffers.Put(buf)

@@ -43,7 +43,7 @@ func (id *ID) UnmarshalText(text []byte) error {
 		return fmt.Errorf("parse id %.80q: %w", text, err)
 	}
 	if !bytes.Equal([]byte(out.String()), text) {
-		return fmt.Errorf("parse id %.80q: upper case", text)
+		return fmt.Errorf("parse id %.80q: hexadecimal digits must not be upper case", text)
 	}
 	*id = out
 	return nil

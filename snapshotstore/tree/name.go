@@ -28,7 +28,7 @@ func CheckTarget(target string, depth int) error {
 	case !GoodTarget(target):
 		return fmt.Errorf("%w of a symlink's target", ErrBadName)
 	case target[0] == '/':
-		return fmt.Errorf("%w: to %q: a package has to bring its files itself, so put a copy there (as python3 -m venv --copies does) or make the link relative", ErrSymlinkAbsolute, target)
+		return fmt.Errorf("%w: to %q: a package must contain all its files, so replace the link with a copy (as python3 -m venv --copies does) or make the link relative", ErrSymlinkAbsolute, target)
 	}
 	up, down := 0, false
 	for part := range strings.SplitSeq(target, "/") {
@@ -36,7 +36,7 @@ func CheckTarget(target string, depth int) error {
 		case "", ".":
 		case "..":
 			if up++; down || up > depth {
-				return fmt.Errorf("%w: to %q: a package has to bring its files itself, so put a copy there", ErrSymlinkEscapes, target)
+				return fmt.Errorf("%w: to %q: a package must contain all its files, so replace the link with a copy", ErrSymlinkEscapes, target)
 			}
 		default:
 			down = true

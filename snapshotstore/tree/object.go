@@ -166,7 +166,7 @@ func Decode(plain []byte) (*Object, error) {
 	case d.failed || o.Kind != Directory && o.Kind != List && o.Kind != Root:
 		return nil, errObject
 	case o.Version != Package && o.Version != Snapshot:
-		return nil, fmt.Errorf("tree object of version %d, this program knows %d and %d", o.Version, Package, Snapshot)
+		return nil, fmt.Errorf("the tree object has version %d, but this release knows only versions %d and %d", o.Version, Package, Snapshot)
 	case o.Level > maxLevel, o.Kind == List && o.Level == 0, len(plain) > MaxObject:
 		return nil, errObject
 	case o.Kind == Root:

@@ -174,7 +174,7 @@ func (v Volume) moveAside(dir string, names []string) (err error) {
 			err = statedir.Remove(filepath.Join(dir, name))
 		}
 		if err != nil {
-			return fmt.Errorf("set aside what a first start has left in %s: %w", dir, err)
+			return fmt.Errorf("move aside the files that an unfinished first start of the service left in %s: %w", dir, err)
 		}
 	}
 	return unlessMissing(durable.SyncDir(dir))

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrUndecided says that a trial has shown neither that containers run nor that they do not.
-var ErrUndecided = errors.New("the trial could not be finished")
+var ErrUndecided = errors.New("the test of whether this node can run containers could not be finished")
 
 // ErrRuntimeFails says that all was ready for a runtime, so that another one may do better. It follows the runtime's path.
 var ErrRuntimeFails = errors.New("fails")

@@ -71,7 +71,7 @@ func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
 			return base, nil
 		}
 	}
-	return 0, errors.New("all ranges of user ids are in use")
+	return 0, errors.New("all ranges of user ids for containers are in use")
 }
 
 // Release undoes one Take.

@@ -61,7 +61,7 @@ func checkKernel() error {
 	group, err := confine.Of("self")
 	switch {
 	case !confine.CanView():
-		return errors.New("the agent is not root, or may not mount")
+		return errors.New("the agent is not root, or may not mount file systems")
 	case missing != nil || strings.TrimSpace(string(allowed)) == "0":
 		return errors.New("user namespaces are disabled (sysctl user.max_user_namespaces)")
 	case !slices.Equal(strings.Fields(string(ids)), []string{"0", "0", "4294967295"}):

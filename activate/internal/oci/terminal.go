@@ -50,5 +50,5 @@ func receiveDescriptor(l *net.UnixListener) (int, error) {
 			return fds[0], nil
 		}
 	}
-	return 0, errors.New("the runtime sent no descriptor")
+	return 0, errors.New("the container runtime sent no file descriptor for the terminal")
 }

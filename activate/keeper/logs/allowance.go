@@ -30,9 +30,9 @@ func (a Allowance) WithDefaults() Allowance {
 func (a Allowance) Check() error {
 	switch a = a.WithDefaults(); {
 	case a.Rate < 0:
-		return fmt.Errorf("a service must be allowed at least 1 line a second, not %d (--service-log-rate)", a.Rate)
+		return fmt.Errorf("a service must be allowed to log at least 1 line a second, not %d (--service-log-rate)", a.Rate)
 	case a.Burst < 0:
-		return fmt.Errorf("a service must be allowed at least 1 line at once, not %d (--service-log-burst)", a.Burst)
+		return fmt.Errorf("a service must be allowed to log at least 1 line in a burst, not %d (--service-log-burst)", a.Burst)
 	case a.Size < minSize:
 		return fmt.Errorf("the log of a service needs at least %dMiB, not %d bytes (--service-log-size)", minSize>>20, a.Size)
 	}

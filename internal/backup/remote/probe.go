@@ -47,7 +47,7 @@ func Probe(ctx context.Context, u URL, login Login, options Options) (Report, er
 		return Report{}, fmt.Errorf("probe %s: %w", u, err)
 	}
 	if login.SessionToken != "" {
-		p.report.warn("the login has a session token; backups stop when it expires")
+		p.report.warn("the S3 login has a session token; backups will stop when the token expires")
 	}
 	return p.report, nil
 }
@@ -74,7 +74,7 @@ func (p *probe) run(ctx context.Context) (err error) {
 		return cmp.Or(err, p.checkDelete(ctx))
 	}
 	if err := p.checkLock(ctx, b); err != nil {
-		return fmt.Errorf("object lock does not hold: %w", err)
+		return fmt.Errorf("the bucket does not enforce object lock: %w", err)
 	}
 	p.report.ObjectLock = true
 	return nil
@@ -93,16 +93,16 @@ func (p *probe) deleteLeftovers(ctx context.Context) {
 func (p *probe) checkDelete(ctx context.Context) error {
 	switch err := p.Delete(ctx, p.name); {
 	case errors.Is(err, ErrLocked):
-		p.report.warn("the bucket locks new objects by itself; unless the remote is added with object lock, nothing extends the locks of old objects that new backups use")
+		p.report.warn("the bucket locks new objects automatically; unless you add the remote with object lock, Isonomia does not extend the locks of old objects that new backups still use")
 		return nil
 	case errors.Is(err, ErrDenied):
-		p.report.warn("the login may not delete, so old backups cannot be pruned")
+		p.report.warn("the login for the backup remote may not delete objects, so old backups cannot be pruned")
 		return nil
 	case err != nil:
 		return err
 	}
 	if _, err := p.Get(ctx, p.name, 0, 1); !errors.Is(err, ErrNotFound) {
-		return cmp.Or(err, fmt.Errorf("%s was deleted, but is still there", p.name))
+		return cmp.Or(err, fmt.Errorf("%s was deleted, but still exists on the remote", p.name))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (p *probe) readBack(ctx context.Context) error {
 		return fmt.Errorf("%s was written, but the remote does not list it", p.name)
 	}
 	if listed[0].Size != probeSize {
-		return fmt.Errorf("the remote changes data: %d bytes were written, and it lists %d", probeSize, listed[0].Size)
+		return fmt.Errorf("the remote changes data: %d bytes were written, but the remote lists a size of %d", probeSize, listed[0].Size)
 	}
 	for _, r := range []struct{ offset, length int64 }{{0, 2 * probeSize}, {probeSize / 2, 100}} {
 		got, err := p.Get(ctx, p.name, r.offset, r.length)

@@ -94,11 +94,11 @@ func checkLockProbe(t *testing.T, server remotetest.Server) {
 		t.Fatalf("%+v, %v", report, err)
 	}
 	proxy.Set(remotetest.Answer(http.StatusOK, "").On(http.MethodPut, "retention"))
-	wantError(t, errorOf(probe(t, proxy.Server, time.Hour)), nil, "does not hold", "cannot be extended")
+	wantError(t, errorOf(probe(t, proxy.Server, time.Hour)), nil, "does not enforce object lock", "cannot be extended")
 
 	server.URL.Bucket = "without-lock"
 	server.Open(t, remote.Options{})
-	wantError(t, errorOf(probe(t, server, time.Hour)), remote.ErrUnsupported, "made with object lock")
+	wantError(t, errorOf(probe(t, server, time.Hour)), remote.ErrUnsupported, "created with object lock")
 }
 
 func checkExpiry(t *testing.T, server remotetest.Server) {

@@ -66,7 +66,7 @@ var (
 	ErrLogin       = errors.New("wrong login")
 	ErrDenied      = errors.New("permission denied")
 	ErrFull        = errors.New("the remote is full")
-	ErrCapped      = errors.New("the provider's cap on downloads or requests is reached")
+	ErrCapped      = errors.New("the provider's cap on downloads or requests has been reached")
 	ErrUnavailable = errors.New("the remote is unavailable")
 	ErrClockSkew   = errors.New("the clocks of this machine and the remote differ")
 	ErrUntrusted   = errors.New("the server is not trusted")

@@ -101,7 +101,7 @@ func (b *bucket) create(t *try) error {
 	}
 	err := b.client.MakeBucket(t.ctx, b.url.Bucket, minio.MakeBucketOptions{Region: b.url.Region, ObjectLocking: b.lock > 0})
 	if err != nil && minio.ToErrorResponse(err).Code != minio.BucketAlreadyOwnedByYou {
-		return fmt.Errorf("%w, and bucket %s cannot be made: %w", ErrMissing, b.url.Bucket, b.explain(err))
+		return fmt.Errorf("%w, and bucket %s cannot be created: %w", ErrMissing, b.url.Bucket, b.explain(err))
 	}
 	return nil
 }

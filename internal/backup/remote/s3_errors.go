@@ -30,12 +30,12 @@ func (b *bucket) explain(err error) error {
 			return cause
 		}
 		if strings.HasPrefix(answer.Code, strconv.Itoa(answer.StatusCode)) && !busy(answer.StatusCode) { // the body was no error of S3
-			return fmt.Errorf("%w: the server answers %.60q, and not as S3 does; is the endpoint that of the API?", cause, answer.Code)
+			return fmt.Errorf("%w: the server answers %.60q, which is not an S3 response; is the endpoint the address of the S3 API?", cause, answer.Code)
 		}
 		return fmt.Errorf("%w: the server says %.200q%s", cause, answer.Code+": "+answer.Message, b.advice(cause, answer))
 	}
 	if otherDocument(err) {
-		return fmt.Errorf("%w: the server does not answer as S3 does (%w); is the endpoint that of the API?", ErrUnavailable, err)
+		return fmt.Errorf("%w: the server does not answer as S3 does (%w); is the endpoint the address of the S3 API?", ErrUnavailable, err)
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
@@ -46,7 +46,7 @@ func (b *bucket) explain(err error) error {
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
 		plain := b.url
 		plain.Endpoint = strings.Replace(plain.Endpoint, "https:", "http:", 1)
-		return fmt.Errorf("%w: it does not speak TLS; to do without, write '%s'", ErrUntrusted, plain)
+		return fmt.Errorf("%w: the server does not speak TLS; to connect without TLS, write '%s'", ErrUntrusted, plain)
 	}
 	return fmt.Errorf("%w: %w", ErrUnavailable, err)
 }
@@ -97,15 +97,15 @@ func namesTrafficCap(text string) bool {
 func (b *bucket) advice(cause error, answer minio.ErrorResponse) string {
 	switch {
 	case errors.Is(cause, ErrLogin) && b.url.Endpoint == "":
-		return "; AWS was asked: for another provider add ?endpoint=https://HOST to the URL"
+		return "; the request went to AWS: for another provider add ?endpoint=https://HOST to the URL"
 	case errors.Is(cause, ErrLogin):
 		return "; check the access key and its secret"
 	case errors.Is(cause, ErrCapped):
-		return "; raise it at the provider, or wait until it is reset"
+		return "; raise the cap at the provider, or wait until it is reset"
 	case errors.Is(cause, ErrClockSkew):
-		return "; set the clock, and keep it right with NTP"
+		return "; set the clock, and keep it synchronised with NTP"
 	case errors.Is(cause, errRefused) && validName(answer.Region) && answer.Region != cmp.Or(b.url.Region, answer.Region):
-		return "; the bucket wants region=" + answer.Region + " in the URL"
+		return "; the bucket needs region=" + answer.Region + " in the URL"
 	}
 	return ""
 }

@@ -29,7 +29,7 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 	}
 	t.progress()
 	if err = b.checkLifecycle(t); errors.Is(err, ErrDenied) {
-		report.warn("the login may not read the bucket's lifecycle rules; make sure that none expires objects, because new backups use old ones")
+		report.warn("the login may not read the bucket's lifecycle rules; make sure that no rule expires objects, because new backups reuse old objects")
 		return report, nil
 	}
 	return report, err
@@ -65,7 +65,7 @@ func (p *probe) checkLock(ctx context.Context, b *bucket) error {
 	if err := p.readBack(ctx); err != nil {
 		return fmt.Errorf("after an attempt to delete and overwrite a locked object: %w", err)
 	}
-	if err := lockedUntil(until, "a lock cannot be extended, or can be shortened"); err != nil {
+	if err := lockedUntil(until, "an object's lock cannot be extended, or can be shortened"); err != nil {
 		return err
 	}
 	// This takes away what hides the object, and shows that pruning can tell a lock from a failure.

@@ -90,10 +90,10 @@ func TestProbeFindsBadProviders(t *testing.T) {
 	}{
 		{fault: remotetest.FlipBit(), failure: "changes data"},
 		{fault: remotetest.Full(), failure: "is full"},
-		{fault: remotetest.Answer(http.StatusNotImplemented, "<html>"), failure: "is the endpoint that of the API"},
+		{fault: remotetest.Answer(http.StatusNotImplemented, "<html>"), failure: "is the endpoint the address of the S3 API"},
 		{fault: noRanges, failure: "reading a range"},
 		{fault: remotetest.Answer(http.StatusOK, "").On(http.MethodPut, "probe"), failure: "does not list it"},
-		{fault: remotetest.Answer(http.StatusNoContent, "").On(http.MethodDelete, ""), failure: "still there"},
+		{fault: remotetest.Answer(http.StatusNoContent, "").On(http.MethodDelete, ""), failure: "still exists"},
 		{fault: rule(enabled + expire), failure: "lifecycle rule"},
 		{fault: rule(enabled + expire + "<Filter><Prefix>site/packs</Prefix></Filter>"), failure: "lifecycle rule"},
 		{fault: rule(enabled + "<Transition><Days>9</Days><StorageClass>GLACIER</StorageClass></Transition>"), failure: "lifecycle rule"},
@@ -125,7 +125,7 @@ func TestProbeFindsLocksThatAreOnlyClaimed(t *testing.T) {
 	must(t, proxy.Client(t).EnableVersioning(t.Context(), proxy.URL.Bucket))
 	proxy.Set(remotetest.Answer(http.StatusOK, "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2999-01-01T00:00:00Z</RetainUntilDate></Retention>").
 		When(func(r *http.Request) bool { return r.URL.Query().Has("retention") }))
-	wantError(t, errorOf(probe(t, proxy.Server, time.Hour)), nil, "does not hold", "attempt to delete")
+	wantError(t, errorOf(probe(t, proxy.Server, time.Hour)), nil, "does not enforce object lock", "attempt to delete")
 	wantError(t, errorOf(probe(t, remotetest.Directory(t), time.Hour)), remote.ErrUnsupported)
 }
 

@@ -125,7 +125,7 @@ func (b *bucket) deleteVersions(t *try, name string) error {
 func (b *bucket) checkLockable(t *try) error {
 	versioned, err := b.versioned(t)
 	if err == nil && !versioned {
-		return fmt.Errorf("object lock is %w: bucket %s keeps no versions, or the login may not list them; use a bucket that was made with object lock",
+		return fmt.Errorf("object lock is %w: bucket %s keeps no versions, or the login may not list them; use a bucket that was created with object lock",
 			ErrUnsupported, b.url.Bucket)
 	}
 	return err

@@ -49,7 +49,7 @@ func (s sftpFiles) writeError(name string, err error) error {
 	if disk, statErr := s.client.StatVFS(dir); statErr == nil && (disk.Blocks > 0 && disk.Bavail*disk.Frsize < nearlyFull || disk.Files > 0 && disk.Favail == 0) {
 		return fmt.Errorf("%w: no space is left in %s", ErrFull, dir)
 	}
-	return fmt.Errorf("in %s: %w; the disk or the user's quota may be full, or the disk read-only", dir, err)
+	return fmt.Errorf("in %s: %w; the disk or the user's quota may be full, or the disk may be read-only", dir, err)
 }
 
 func (s sftpFiles) readRange(t *try, name string, offset, length int64) ([]byte, error) {

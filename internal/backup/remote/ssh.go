@@ -103,7 +103,7 @@ func (d sshDialer) handshake(ctx context.Context, kinds [][]string) (*ssh.Client
 	case err == nil:
 		return ssh.NewClient(conn, channels, requests), nil, nil
 	case errors.Is(err, ErrUntrusted):
-		return nil, unknown, fmt.Errorf("%w: the host key of %s is %s, not the pinned one; if it was changed on purpose, give it with --host-key",
+		return nil, unknown, fmt.Errorf("%w: the host key of %s is %s, not the pinned one; if the key was changed on purpose, give the new key with --host-key",
 			ErrUntrusted, d.address, ssh.FingerprintSHA256(unknown))
 	case noCommonAlgorithm:
 		return nil, nil, fmt.Errorf("%w: %w", ErrUnsupported, err)

@@ -23,7 +23,7 @@ const (
 	maxListed       = 5_000_000 // ends the listing of a server that never does
 )
 
-var errEndlessListing = fmt.Errorf("the listing has more than %d entries", maxListed)
+var errEndlessListing = fmt.Errorf("the remote's listing has more than %d entries", maxListed)
 
 // backend makes one try of each operation, with valid names, and wraps its errors in their causes.
 type backend interface {

@@ -93,7 +93,7 @@ func parseURL(text string) (URL, error) {
 		return URL{}, errors.New("malformed; " + urlForms)
 	}
 	if !printable(parsed.Path+parsed.Host+parsed.User.Username()) || slices.Contains(strings.Split(parsed.Path, "/"), "..") {
-		return URL{}, errors.New(`it must not contain ".." or control characters`)
+		return URL{}, errors.New(`the URL must not contain ".." or control characters`)
 	}
 	switch Scheme(parsed.Scheme) {
 	case S3, "s3+http", "s3+https":
@@ -102,7 +102,7 @@ func parseURL(text string) (URL, error) {
 		return parseSFTP(parsed)
 	case Directory:
 		if parsed.Host != "" && parsed.Host != "localhost" || parsed.User != nil || parsed.RawQuery != "" || len(path.Clean(parsed.Path)) < 2 {
-			return URL{}, errors.New("a directory needs three slashes and an absolute path, and has no parameters: file:///mnt/backup")
+			return URL{}, errors.New("the URL of a directory needs three slashes and an absolute path, and takes no parameters: file:///mnt/backup")
 		}
 		return URL{Scheme: Directory, Path: path.Clean(parsed.Path)}, nil
 	}
@@ -150,7 +150,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 	protocol, explicit := strings.CutPrefix(parsed.Scheme, "s3+")
 	if explicit || parsed.Port() != "" || s3utils.IsValidIP(parsed.Hostname()) || strings.HasSuffix(parsed.Host, ".amazonaws.com") {
 		if u.Endpoint != "" {
-			return URL{}, errors.New("it names two servers; write s3://BUCKET/PREFIX?endpoint=https://HOST")
+			return URL{}, errors.New("the URL specifies two servers; write s3://BUCKET/PREFIX?endpoint=https://HOST")
 		}
 		if !explicit {
 			protocol = defaultProtocol(parsed.Hostname())
@@ -162,7 +162,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 		u.Bucket, u.Path, _ = strings.Cut(u.Path, "/")
 	}
 	if s3utils.CheckValidBucketName(u.Bucket) != nil || !validName(u.Bucket) || strings.HasSuffix(u.Bucket, ".amazonaws.com") {
-		return URL{}, errors.New("it needs a bucket of 3 to 63 letters, digits, dots and hyphens: s3://BUCKET/PREFIX or s3://HOST:PORT/BUCKET/PREFIX")
+		return URL{}, errors.New("the URL needs a bucket name of 3 to 63 letters, digits, dots and hyphens: s3://BUCKET/PREFIX or s3://HOST:PORT/BUCKET/PREFIX")
 	}
 	return u, nil
 }
@@ -207,7 +207,7 @@ func (u *URL) setParameter(key, value string) (err error) {
 	case "accesskey", "accesskeyid", "secretkey", "secretaccesskey", "secret", "password":
 		return errSecretInURL
 	default:
-		return fmt.Errorf("unknown parameter %.20q; there are endpoint (http://HOST:PORT for a server without TLS), region and path-style", key)
+		return fmt.Errorf("unknown parameter %.20q; the parameters are endpoint (http://HOST:PORT for a server without TLS), region and path-style", key)
 	}
 	return err
 }

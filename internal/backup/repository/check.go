@@ -129,7 +129,7 @@ func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef
 			if p, _ := v.best(scope, k); p != nil {
 				problems[p.name()] = err
 			} else {
-				problems[string(scope)] = fmt.Errorf("a pack of %q is missing: %w", scope, err)
+				problems[string(scope)] = fmt.Errorf("a pack file of %q is missing: %w", scope, err)
 			}
 		}
 	}

@@ -71,7 +71,7 @@ func documentSize(end []byte) int {
 func parseDocument(plain []byte, into any) error {
 	size := documentSize(plain)
 	if size > len(plain) {
-		return fmt.Errorf("%w: it is shorter than its document", ErrDamaged)
+		return fmt.Errorf("%w: the object is shorter than the document that it should contain", ErrDamaged)
 	}
 	encoded, err := decompressor().DecodeAll(plain[len(plain)-size:len(plain)-lengthSize], nil)
 	if err == nil {

@@ -67,7 +67,7 @@ func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (envelope,
 	case header[versionOffset] > formatVersion:
 		return envelope{}, ErrFormat
 	case envelopeKind(header[kindOffset]) != kind || !validSize(size):
-		return envelope{}, fmt.Errorf("%w: wrong kind or size", ErrDamaged)
+		return envelope{}, fmt.Errorf("%w: the object has the wrong kind or size", ErrDamaged)
 	case key == nil:
 		return envelope{}, ErrUnknownKey
 	}
@@ -157,7 +157,7 @@ func (e envelope) decrypt(sealed []byte, first, end int) plainRange {
 func (p plainRange) slice(from, to int) ([]byte, error) {
 	for _, i := range p.bad {
 		if from/segmentSize <= i && i < segmentsOf(to) {
-			return nil, fmt.Errorf("%w: the segment at byte %d does not decrypt", ErrDamaged, headerSize+i*sealedSegment)
+			return nil, fmt.Errorf("%w: the segment at byte %d cannot be decrypted", ErrDamaged, headerSize+i*sealedSegment)
 		}
 	}
 	return p.data[from-p.first*segmentSize : to-p.first*segmentSize], nil

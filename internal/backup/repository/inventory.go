@@ -49,7 +49,7 @@ func (r *Repository) readInventory(ctx context.Context, ref inventoryRef) (Inven
 		return Inventory{}, err
 	}
 	if doc.Sequence != ref.sequence || doc.Writer != ref.depositor.String() {
-		return Inventory{}, fmt.Errorf("%s: %w: it was written under another name", ref.name(), ErrDamaged)
+		return Inventory{}, fmt.Errorf("%s: %w: the object was written under another name", ref.name(), ErrDamaged)
 	}
 	return Inventory{Items: doc.items(), ref: ref, time: time.Unix(doc.Time, 0)}, nil
 }
@@ -109,7 +109,7 @@ func (r *Repository) ForeignInventories(ctx context.Context) (all []Inventory, _
 	for _, depositor := range slices.SortedFunc(maps.Keys(current), digest.compare) {
 		switch inv, err := r.readInventory(ctx, current[depositor]); {
 		case errors.Is(err, ErrDamaged):
-			return nil, fmt.Errorf("%w; delete that object from the remote to give up the snapshots of a former writer that it lists", err)
+			return nil, fmt.Errorf("%w; that object lists the snapshots of a former writer (a cluster that used this remote earlier); to discard those snapshots, delete the object from the remote", err)
 		case err != nil:
 			return nil, err
 		case len(inv.Items) > 0:

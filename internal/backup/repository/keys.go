@@ -83,7 +83,7 @@ func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []b
 		return ErrReadOnly
 	}
 	if len(to) == 0 {
-		return errors.New("there is no recovery key, so nobody could open the backups")
+		return errors.New("there is no recovery key, so nobody could decrypt the backups")
 	}
 	claimed, err := r.claimed(ctx)
 	if err != nil {

@@ -145,7 +145,7 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 	}
 	for _, ref := range kept {
 		if err := unreadable[ref]; errors.Is(err, ErrDamaged) {
-			return fmt.Errorf("%w; delete that object from the remote to give up this backup", err)
+			return fmt.Errorf("%w; delete that object from the remote to discard this backup", err)
 		} else if err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 	p.result.Broken, _ = splitBroken(p.broken)
 	if len(p.result.Broken) == len(kept) && len(p.drop) > 0 {
 		p.r.markSuspects(ctx, p.view.listed)
-		return errors.New("no whole backup would remain; make a new one first")
+		return errors.New("no complete backup would remain; make a new backup first")
 	}
 	return nil
 }

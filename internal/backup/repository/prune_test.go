@@ -132,7 +132,7 @@ func TestPruneRefuses(t *testing.T) {
 	for _, ref := range []BackupRef{kept, newest} {
 		refuses(omitting{s, func(name string) bool { return name == ref.name() }}, ErrListing, ref.name())
 	}
-	refuses(s, nil, "no whole backup", kept, newest)
+	refuses(s, nil, "no complete backup", kept, newest)
 	s.flip(kept.name(), 100)
 	refuses(s, ErrDamaged, kept.name())
 	s.pruneDaily(1, kept)

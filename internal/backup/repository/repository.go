@@ -23,10 +23,10 @@ import (
 var (
 	ErrEmpty      = errors.New("the remote has no backups")
 	ErrForeign    = errors.New("the remote holds the backups of another cluster")
-	ErrFormat     = errors.New("a newer release wrote it; upgrade isonomia")
+	ErrFormat     = errors.New("a newer release wrote this backup data; upgrade isonomia")
 	ErrWrongKey   = errors.New("the recovery key does not open this remote")
 	ErrUnsigned   = errors.New("the keys on the remote are not signed by this recovery key")
-	ErrUnknownKey = errors.New("it is encrypted with an unknown key; a newer recovery key may open it")
+	ErrUnknownKey = errors.New("the backup data is encrypted with an unknown key; a newer recovery key may decrypt it")
 	ErrDamaged    = errors.New("damaged")
 	ErrListing    = errors.New("the remote's listing is incomplete")
 	ErrReadOnly   = remote.ErrReadOnly
@@ -115,7 +115,7 @@ func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*vie
 	}
 	claimed, err := v.listed.claimedBy(r.ring.Repository, false)
 	if err == nil && !claimed {
-		err = fmt.Errorf("%w, or the remote was emptied: it lacks %s", ErrListing, versionName(r.ring.Repository))
+		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks %s", ErrListing, versionName(r.ring.Repository))
 	}
 	return v, err
 }

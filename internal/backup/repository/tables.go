@@ -50,7 +50,7 @@ func (t *tables) err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := cmp.Or(t.entries.Err(), t.hash.Err()); err != nil {
-		return fmt.Errorf("the list of the remote's contents is lost, and will be read again: %w", err)
+		return fmt.Errorf("the local list of the backup remote's contents is lost, and will be read from the remote again: %w", err)
 	}
 	return nil
 }

@@ -218,7 +218,7 @@ func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, 
 		return Backup{}, err
 	}
 	if !slices.Contains(u.view.listed.backups, b.BackupRef) {
-		return Backup{}, fmt.Errorf("%w: it lacks %s, which was just written", ErrListing, b.name())
+		return Backup{}, fmt.Errorf("%w: the listing lacks %s, which was just written", ErrListing, b.name())
 	}
 	committed := map[scopedRoot]closure{}
 	for _, at := range roots {

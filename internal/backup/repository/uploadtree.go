@@ -203,7 +203,7 @@ func (t *treeUpload) transfer(ctx context.Context, b *batch, refs []reference) e
 		clear(lost)
 	}
 	for _, fault := range lost {
-		return fmt.Errorf("no node has a good copy: %w", errors.Join(append(reasons, fault)...))
+		return fmt.Errorf("no node has a good copy of the data to upload: %w", errors.Join(append(reasons, fault)...))
 	}
 	return t.store(ctx, t.closure, t.scope, b.objects...)
 }
@@ -248,7 +248,7 @@ func (t *treeUpload) request(ctx context.Context, b *batch, src snapshotstore.So
 		switch {
 		case err != nil:
 		case !b.wanted[f.ID] || !answered.add(f.ID):
-			err = &snapshotstore.CorruptError{ID: f.ID, Reason: "it was not asked for"}
+			err = &snapshotstore.CorruptError{ID: f.ID, Reason: "the object was not requested"}
 		case f.Stored != nil:
 			err = b.takeVerified(f.ID, func(id tree.ID, in *tree.Scratch) (stored, plain []byte, err error) {
 				plain, err = t.opts.Store.VerifyObject(id, f.Stored, in)

@@ -158,7 +158,7 @@ func (r *Repository) readAll(ctx context.Context, scope Scope, refs []reference,
 	}
 	absent, err := r.readByID(ctx, scope, ids, use)
 	if err == nil && len(absent) > 0 {
-		err = fmt.Errorf("a pack of %q is missing: %w", scope, &snapshotstore.MissingError{ID: absent[0]})
+		err = fmt.Errorf("a pack file of %q is missing: %w", scope, &snapshotstore.MissingError{ID: absent[0]})
 	}
 	return err
 }

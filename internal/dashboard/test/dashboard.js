@@ -168,7 +168,7 @@ await step("a node is drained, and all actions are audited", async () => {
   await see("Nothing runs here");
   await cluster("await-settled");
   await button("End drain").click();
-  await confirm("End drain", node, "takes services again");
+  await confirm("End drain", node, "accepts services again");
   await follow("Audit");
   for (const action of [/restart.*web/, /scale.*web/, /rollback/, /snapshot.*notes/, /restore.*notes/, /drain.*n\d/]) {
     await see(action, "tr");
@@ -239,7 +239,7 @@ await step(
     await gone("stale", ".messages .notice");
     await cluster("kill-leader");
     await see("no leader", "h1");
-    await see("These data are stale", ".messages");
+    await see("This data is stale", ".messages");
     await see("start the missing voters", ".entry");
     await inspect();
     await visit(`${SYSTEM}/services/web`);

@@ -61,7 +61,7 @@ await step("a job is run, and shows its output and its end", async () => {
   await visit("/systems/shop/services/report");
   await act("Run", "report starts on n", "report was started");
   await see("the report is written", ".log-line");
-  await see("the last run by hand succeeded", ".page-header");
+  await see("the last manual run succeeded", ".page-header");
   await inspect("job");
 });
 

@@ -6,7 +6,7 @@ import { Shell } from "./shell/shell.js";
 import { SignIn } from "./shell/sign-in.js";
 import { render } from "./third-party/preact.js";
 
-const ADVICE = "The node may run another release than the dashboard. Reload the page, or ask in a terminal.";
+const ADVICE = "The node may run a different release than the dashboard. Reload the page, or run this command in a terminal.";
 
 function App() {
   const key = useStore(token); // nothing that one token has read is shown to the next

@@ -37,14 +37,14 @@ func (mySQL) whyUnopenable(s Server, files Files) string {
 	ofMySQL8, ofMaria := file("mysql.ibd") != "", file("mysql/global_priv.frm") != ""
 	switch {
 	case maria.known() && ofMySQL8 && !ofMaria:
-		return "it has MariaDB, and they are of MySQL 8 or later"
+		return "the image has MariaDB, but the data is from MySQL 8 or later"
 	case maria.before(data):
-		return fmt.Sprintf("it has MariaDB %v, and they are of %v", maria, data)
+		return fmt.Sprintf("the image has MariaDB %v, but the data is from version %v", maria, data)
 	case maria.known():
 	case oracle.known() && ofMaria:
-		return "it has MySQL, and they are of MariaDB"
+		return "the image has MySQL, but the data is from MariaDB"
 	case oracle.before(data), ofMySQL8 && oracle.before(series{major: 8}):
-		return fmt.Sprintf("it has MySQL %v, and they are of a later version", oracle)
+		return fmt.Sprintf("the image has MySQL %v, but the data is from a later version", oracle)
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func (postgreSQL) whyUnopenable(s Server, files Files) string {
 		case data == image:
 			return ""
 		case data.known():
-			return fmt.Sprintf("it has PostgreSQL %v, and %s is of PostgreSQL %v", image, dir, data)
+			return fmt.Sprintf("the image has PostgreSQL %v, but the data in %s is from PostgreSQL %v", image, dir, data)
 		}
 	}
 	return ""

@@ -19,13 +19,13 @@ func (s Server) Arguments() []string { return slices.Clone(s.args) }
 // PostgreSQLSettings returns the settings in the command, by their names in lower case. The command must do nothing else.
 func (s Server) PostgreSQLSettings() (map[string]string, error) {
 	if s.scripted || len(s.args) == 0 || EngineOf(s.args[0]) != state.EnginePostgreSQL {
-		return nil, errors.New("with replicas, its command must be postgres and options, and no script")
+		return nil, errors.New("with replicas, the service's command must be postgres followed by options, not a script")
 	}
 	all := map[string]string{}
 	for args := s.args[1:]; len(args) > 0; args = args[1:] {
 		written := args[0]
 		if len(written) < 2 || written[0] != '-' {
-			return nil, fmt.Errorf("%.40q in its command is no option of postgres", written)
+			return nil, fmt.Errorf("%.40q in the service's command is not an option of postgres", written)
 		}
 		option, value := written[1], written[2:]
 		if value == "" && len(args) > 1 {
@@ -36,7 +36,7 @@ func (s Server) PostgreSQLSettings() (map[string]string, error) {
 			name, value, ok = strings.Cut(value, "=")
 		}
 		if !ok {
-			return nil, fmt.Errorf("with replicas, write the option %.40q of its command as -c NAME=VALUE", written)
+			return nil, fmt.Errorf("with replicas, write the option %.40q in the service's command as -c NAME=VALUE", written)
 		}
 		all[strings.ToLower(strings.ReplaceAll(name, "-", "_"))] = value
 	}

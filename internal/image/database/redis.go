@@ -42,7 +42,7 @@ func (redis) whyUnopenable(s Server, files Files) string {
 	}
 	format, _ := strconv.Atoi(header[1] + header[2])
 	if newest := newestRDB(s.env); newest > 0 && format > newest {
-		return fmt.Sprintf("it reads the RDB format up to version %d, and %s has version %d", newest, name, format)
+		return fmt.Sprintf("the image reads the RDB format up to version %d, but %s has version %d", newest, name, format)
 	}
 	return ""
 }
@@ -79,7 +79,7 @@ func (r redis) greet(ctx context.Context, s Session) (login Command, reply strin
 	case len(s.Ports) > 0:
 		login.Argv = []string{"-p", s.port()}
 	default: // in the node's network, the usual port may be another server's
-		return login, "", errors.New("it listens on no known port")
+		return login, "", errors.New("the Redis server listens on no known port")
 	}
 	if reply, err = r.ask(ctx, s, login, "PING"); !strings.HasPrefix(reply, "NOAUTH") {
 		return login, reply, err
@@ -143,7 +143,7 @@ func (r redis) flush(ctx context.Context, s Session) error {
 		return cmp.Or(err, errors.New("BGSAVE: "+brief(reply)))
 	}
 	if facts, err = r.awaitSaved(ctx, s, login); err == nil && !slices.Contains(facts, "rdb_last_bgsave_status:ok") {
-		err = errors.New("BGSAVE has failed; its log says why")
+		err = errors.New("BGSAVE has failed; see the service's log for the reason")
 	}
 	return err
 }

@@ -62,9 +62,9 @@ func TestCheckData(t *testing.T) {
 		{official("postgres", "PG_MAJOR=19", "-D", pg+"19/docker"), pg + "18/docker/PG_VERSION", "18\n", "of PostgreSQL 18"},
 		{official("mariadbd", "MARIADB_VERSION=1:10.11.2+maria"), my + "mysql_upgrade_info", "10.6.1-MariaDB", ""},
 		{official("mariadbd", "MARIADB_VERSION=1:10.11.2+maria"), my + "mariadb_upgrade_info", "11.4.2-MariaDB", "of 11.4"},
-		{official("mariadbd", "MARIADB_VERSION=11.4.2"), my + "mysql.ibd", "x", "of MySQL"},
+		{official("mariadbd", "MARIADB_VERSION=11.4.2"), my + "mysql.ibd", "x", "from MySQL"},
 		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql.ibd", "x", ""},
-		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql/global_priv.frm", "x", "of MariaDB"},
+		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql/global_priv.frm", "x", "from MariaDB"},
 		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql_upgrade_history", `[{"version":"8.4.0"},{"version":"9.1.0"}]`, "later"},
 		{official("redis-server", "REDIS_VERSION=7.2.5"), "/data/dump.rdb", "REDIS0011", ""},
 		{official("valkey-server", "VALKEY_VERSION=8.0.1"), "/data/dump.rdb", "REDIS0012", "has version 12"},
@@ -97,8 +97,8 @@ func TestPostgreSQLSettings(t *testing.T) {
 		"-c Work_Mem=1MB -cssl=on --log-min-messages=a=b -p 1 -N2": "map[log_min_messages:a=b max_connections:2 port:1 ssl:on work_mem:1MB] <nil>",
 		"postgres -F -c a=b":     `"-F"`,
 		"postgres -c":            `"-c"`,
-		"postgres x":             "no option",
-		"sh -c prepare;postgres": "no script",
+		"postgres x":             "not an option",
+		"sh -c prepare;postgres": "not a script",
 	} {
 		s, _ := Recognise(official("postgres", "", strings.Fields(command)...))
 		if got := fmt.Sprintln(s.PostgreSQLSettings()); !strings.Contains(got, want) {

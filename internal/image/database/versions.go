@@ -15,8 +15,8 @@ func (s Server) CheckData(files Files) error {
 	if why == "" {
 		return nil
 	}
-	return fmt.Errorf("its image cannot open its data: %s. Keep the image that wrote them, or load a dump of them into a new volume. "+
-		`If the image converts them itself, write database = "none"`, why)
+	return fmt.Errorf("the service's image cannot open its data: %s. Keep the image that wrote the data, or load a dump of the data into a new volume. "+
+		`If the image converts the data itself, write database = "none"`, why)
 }
 
 // series is the first two numbers of a version. The zero value is unknown.

@@ -18,9 +18,9 @@ import (
 
 var (
 	// ErrInUse means that a copy of the source would not be of one moment.
-	ErrInUse = errors.New("it is being written")
+	ErrInUse = errors.New("the source data is being written")
 	// ErrOwner means that no container could have the owner of a file.
-	ErrOwner = errors.New("the ids of a container end at 65535")
+	ErrOwner = errors.New("user and group ids in a container cannot be above 65535")
 )
 
 // Source is a directory, or a tar archive with or without gzip.
@@ -84,7 +84,7 @@ func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
 	if now, err := v.source.Survey(ctx); err != nil {
 		return err
 	} else if now.Fingerprint != v.Fingerprint {
-		return fmt.Errorf("%w: it has changed during the copy", ErrInUse)
+		return fmt.Errorf("%w: it changed during the copy", ErrInUse)
 	}
 	return out.Close()
 }

@@ -54,7 +54,7 @@ func (s Source) walk(ctx context.Context, visit func(entry) error) error {
 	case info.Mode().IsRegular():
 		return w.one(entry{name: info.Name()}, info.Name(), info)
 	case !info.IsDir():
-		return errors.New("it is neither a directory nor a file")
+		return errors.New("the source is neither a directory nor a file")
 	}
 	top, err := os.OpenRoot(s.Path)
 	if err != nil {

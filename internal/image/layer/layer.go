@@ -40,7 +40,7 @@ const (
 )
 
 var (
-	errEntries = fmt.Errorf("the image has more than %d entries", MaxEntries)
+	errEntries = fmt.Errorf("the image has more than %d files and directories", MaxEntries)
 	errBytes   = fmt.Errorf("the image has more than %d GiB", MaxBytes>>30)
 )
 
@@ -119,7 +119,7 @@ func clean(name string) string { return path.Clean("/" + name)[1:] }
 
 func entryOf(h *tar.Header) (Entry, error) {
 	if min(h.Uid, h.Gid) < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
-		return Entry{}, fmt.Errorf("its owner %d:%d is out of range", h.Uid, h.Gid)
+		return Entry{}, fmt.Errorf("the entry's owner %d:%d is out of range", h.Uid, h.Gid)
 	}
 	e := Entry{Path: clean(h.Name), Kind: kinds[h.Typeflag], Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid),
 		Sec: h.ModTime.Unix(), Nsec: int64(h.ModTime.Nanosecond())}
@@ -150,17 +150,17 @@ func (e Entry) mayHave(xattr string) bool {
 func (e Entry) check() error {
 	switch {
 	case !slices.Contains([]Kind{File, Directory, Symlink, HardLink, Fifo, Absent}, e.Kind):
-		return errors.New("it is neither a file nor a directory nor a link")
+		return errors.New("the entry is neither a file nor a directory nor a link")
 	case e.Path == "" || e.Path != clean(e.Path) || strings.ContainsRune(e.Path+e.Target, 0):
-		return errors.New("its name is invalid")
+		return errors.New("the entry's name is invalid")
 	case len(e.Path) > maxPath || len(e.Target) > maxTarget:
 		return errLongPath
 	case (e.Kind == Symlink || e.Kind == HardLink) == (e.Target == ""):
-		return errors.New("its target is invalid")
+		return errors.New("the entry's link target is invalid")
 	case e.Size < 0 || e.Size > MaxBytes || e.Size > 0 && e.Kind != File:
-		return errors.New("its size is invalid")
+		return errors.New("the entry's size is invalid")
 	case slices.ContainsFunc(e.Xattrs, func(x Xattr) bool { return !e.mayHave(x.Name) }):
-		return errors.New("it has an extended attribute that is not allowed")
+		return errors.New("the entry has an extended attribute that is not allowed")
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func Find(pkg fs.FS, digest string) (tree.ID, error) {
 	}
 	e, ok := info.Sys().(*tree.Entry)
 	if !ok || e.Kind != tree.Dir {
-		return tree.ID{}, fmt.Errorf("layer %q is no directory", digest)
+		return tree.ID{}, fmt.Errorf("layer %q is not a directory", digest)
 	}
 	return e.Dir.ID, nil
 }
@@ -74,7 +74,7 @@ func Find(pkg fs.FS, digest string) (tree.ID, error) {
 // Read returns the layers of a package of snapshotstore.
 func Read(pkg fs.FS, digests []string) ([]Layer, error) {
 	if len(digests) == 0 {
-		return nil, errors.New("it has no layers")
+		return nil, errors.New("the image has no layers")
 	}
 	var all []Layer
 	room := MaxIndex
@@ -86,7 +86,7 @@ func Read(pkg fs.FS, digests []string) ([]Layer, error) {
 		dir := path.Join(Dir, Name(digest))
 		// A link would lead to content that the id does not cover.
 		if files, err := fs.ReadDir(pkg, dir); err != nil || slices.ContainsFunc(files, func(f fs.DirEntry) bool { return !f.Type().IsRegular() }) {
-			return nil, cmp.Or(err, fmt.Errorf("layer %q has more than plain files", digest))
+			return nil, cmp.Or(err, fmt.Errorf("layer %q contains entries that are not regular files", digest))
 		}
 		index, err := ReadFile(pkg, path.Join(dir, IndexFile), room)
 		if err != nil {

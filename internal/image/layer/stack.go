@@ -21,7 +21,7 @@ const (
 
 const maxLinks = 40 // on the way to a file, as on Linux
 
-var errLongPath = errors.New("its path is too long")
+var errLongPath = errors.New("the entry's path is too long")
 
 // Layer is the index of a layer.
 type Layer struct {
@@ -151,7 +151,7 @@ func (m *merger) link(dir *node, name, target string) error {
 	}
 	n := from.children[base]
 	if n == nil || n.Kind == Directory {
-		return fmt.Errorf("it is a hard link to %.200q, which is no file", target)
+		return fmt.Errorf("the entry is a hard link to %.200q, which is not a file", target)
 	}
 	from.children[base] = new(*n) // a link cannot lead to another directory of the overlay, so the target counts as changed
 	dir.children[name] = &node{Change: n.Change, layer: m.layer}

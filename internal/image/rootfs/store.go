@@ -27,7 +27,7 @@ import (
 const maxPasswd = 1 << 20
 
 // ErrUnusable means that another try to unpack an image would fail too.
-var ErrUnusable = errors.New("it cannot be used")
+var ErrUnusable = errors.New("the image cannot be used")
 
 // Objects has the packages: see snapshotstore.Store.
 type Objects interface {

@@ -63,7 +63,7 @@ func Check(all []state.Bind) error {
 			return errors.New("the image has a volume without a path")
 		}
 		if at, taken := first[v.Own]; taken && v.Own != "" {
-			return fmt.Errorf("volume %q at %s has the name that the image's volume %s gets: give one of them another name in a volume block", v.Own, at, v.At)
+			return fmt.Errorf("volume %q at %s has the same name as Isonomia gives to the image's volume %s: give one of them another name in a volume block", v.Own, at, v.At)
 		}
 		first[v.Own] = v.At
 	}

@@ -142,7 +142,7 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 		wayOut += " with the subpath " + v.Subpath
 	}
 	if o.Cover != "" {
-		return fmt.Sprintf("%s has data at %s, which a new volume or mount there would hide", service, o.Cover), wayOut + ", and none at " + o.Cover
+		return fmt.Sprintf("%s has data at %s, which a new volume or mount there would hide", service, o.Cover), wayOut + ", and mount nothing at " + o.Cover
 	}
 	return problem, wayOut + " (at another path, if the program now looks elsewhere)"
 }

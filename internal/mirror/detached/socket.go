@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNotRunning says that no process listens at a Socket.
-var ErrNotRunning = errors.New("the process does not run")
+var ErrNotRunning = errors.New("the mirror's helper process is not running")
 
 // Tag stands for a name of any length.
 type Tag [16]byte

@@ -15,7 +15,7 @@ import (
 // Installed returns why this machine cannot have a mirror, as far as that shows without loading a module. It starts no process.
 func Installed() error {
 	if os.Geteuid() != 0 {
-		return errors.New("its agent does not run as root")
+		return errors.New("the node's agent does not run as root")
 	}
 	var reasons []string
 	if missing := MissingPackages(); len(missing) > 0 {
@@ -41,7 +41,7 @@ func Check(ctx context.Context) error {
 		}
 	}
 	if !exists(loopControl) {
-		return errors.New("it has no loop devices: a mirror needs a machine, not a container")
+		return errors.New("the node has no loop devices: a mirror needs a machine, not a container")
 	}
 	return checkKernel()
 }
@@ -59,7 +59,7 @@ func MissingPackages() (missing []string) {
 func checkKernel() error {
 	if proc, err := os.ReadFile(rooted(procFile)); err == nil {
 		if !bytes.HasPrefix(proc, []byte("version: 8.4.")) {
-			return errors.New("it has loaded another DRBD than the kernel's own 8.4, and DRBD 9 is not supported: remove its package, such as drbd-dkms, and reboot")
+			return errors.New("the node has loaded a DRBD module other than the kernel's own 8.4, and DRBD 9 is not supported: remove its package, such as drbd-dkms, and reboot")
 		}
 		return nil
 	}
@@ -84,9 +84,9 @@ func checkModules(release string, isUbuntu bool) error {
 		}
 	}
 	if isUbuntu {
-		return fmt.Errorf("its kernel lacks the module drbd: install linux-modules-extra-%s, and %s so that later kernels have it too", release, ubuntuMetaPackage(release))
+		return fmt.Errorf("the node's kernel lacks the module drbd: install linux-modules-extra-%s, and %s so that later kernels have it too", release, ubuntuMetaPackage(release))
 	}
-	return fmt.Errorf("its kernel %s lacks the module drbd: boot one that has it, such as Debian's", release)
+	return fmt.Errorf("the node's kernel %s lacks the module drbd: boot a kernel that has it, such as Debian's", release)
 }
 
 // ubuntuMetaPackage returns the package that brings the extra modules with each new kernel of a flavour.

@@ -62,7 +62,7 @@ func (s slot) connect(ctx context.Context, secret string, follows bool) error {
 	}
 	// Below codeNoError are the results of a change of state, of which the positive ones are good.
 	if code := int32(native.Uint32(answer[4:])); code <= 0 || code > codeNoError {
-		return fmt.Errorf("connect %s: DRBD refuses with code %d (dmesg says more)", s.resource(), code)
+		return fmt.Errorf("connect %s: DRBD refuses with code %d (see dmesg for details)", s.resource(), code)
 	}
 	return nil
 }

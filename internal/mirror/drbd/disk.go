@@ -25,9 +25,9 @@ var (
 	// ErrDown refuses what needs a disk that is up.
 	ErrDown = errors.New("the mirrored disk is down")
 	// ErrHeld refuses what would wait for as long as writes are held.
-	ErrHeld = errors.New("the mirrored disk holds its writes until its peer is back or given up")
+	ErrHeld = errors.New("the mirrored disk blocks writes until its other node is online again, or until the cluster continues without that node")
 	// ErrDamaged says that the kernel refuses to mount what is on the disk.
-	ErrDamaged = errors.New("its file system is damaged")
+	ErrDamaged = errors.New("the mirrored disk's file system is damaged")
 )
 
 const (
@@ -167,7 +167,7 @@ func (d Disk) Promote(ctx context.Context) error {
 			return nil
 		}
 		if !dev.disk.usable() {
-			return fmt.Errorf("promote %s: its copy is %s", d.Name, dev.disk)
+			return fmt.Errorf("promote %s: this node's copy has the DRBD disk state %s", d.Name, dev.disk)
 		}
 		if err := dev.unfence(ctx); err != nil { // mounting writes
 			return err
@@ -245,7 +245,7 @@ func (d Disk) down(ctx context.Context) error {
 	case err != nil:
 		return err
 	case dev.primary:
-		return fmt.Errorf("take %s down: it is primary", d.Name)
+		return fmt.Errorf("take %s down: the DRBD device is still primary", d.Name)
 	case dev.disk == Diskless && dev.link == Connected:
 		wait.For(ctx, noticeTime)
 	}

@@ -52,7 +52,7 @@ func TestKernelIsRefused(t *testing.T) {
 	}
 	os.Mkdir(rooted("/proc"), 0o755)
 	os.WriteFile(rooted(procFile), []byte("version: 9.2.8 (api:2/proto:86-122)\n"), 0o644)
-	if err := checkKernel(); err == nil || !strings.Contains(err.Error(), "another DRBD") {
+	if err := checkKernel(); err == nil || !strings.Contains(err.Error(), "a DRBD module other than") {
 		t.Errorf("with DRBD 9: %v", err)
 	}
 }

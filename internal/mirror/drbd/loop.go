@@ -28,7 +28,7 @@ func openLoop(path string) (*os.File, error) {
 		loop, err = takeFreeLoop(file)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make a loop device for %s: %w", path, err)
+		return nil, fmt.Errorf("create a loop device for %s: %w", path, err)
 	}
 	// Direct I/O needs no memory to free memory. Where the file system has none, the cache will do.
 	_ = unix.IoctlSetInt(int(loop.Fd()), unix.LOOP_SET_DIRECT_IO, 1)

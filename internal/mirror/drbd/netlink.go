@@ -23,7 +23,7 @@ func findFamily(name string) (uint16, error) {
 		}
 		answer = answer[aligned(int(native.Uint16(answer))):]
 	}
-	return 0, errors.New("the answer has no family")
+	return 0, errors.New("the kernel's netlink reply has no family id")
 }
 
 // request returns what follows the generic header in the kernel's answer.

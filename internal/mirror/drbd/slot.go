@@ -92,7 +92,7 @@ func (d Disk) claimSlot() (slot, error) {
 		}
 		os.Remove(s.dir())
 	}
-	return 0, fmt.Errorf("a mirror needs two ports of %s from %d to %d, and all are taken", loopback, firstSlot, lastSlot+1)
+	return 0, fmt.Errorf("a mirror needs two free ports on %s between %d and %d, but all are in use", loopback, firstSlot, lastSlot+1)
 }
 
 func isFree(address netip.AddrPort) bool {

@@ -150,7 +150,7 @@ func (e *end) call(ctx context.Context, address string) error {
 	case errors.Is(err, errSecret), errors.Is(err, errOwnEnd):
 		return fmt.Errorf("%s: %w", address, err)
 	}
-	return fmt.Errorf("no relay of this mirror answers at %s", address)
+	return fmt.Errorf("no relay process of this mirrored disk answers at %s", address)
 }
 
 // admit takes a connection that the proxy has accepted, from anybody.

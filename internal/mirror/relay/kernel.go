@@ -81,12 +81,12 @@ func (k kernel) listens() bool {
 func (k kernel) check(local, remote netip.AddrPort, state uint8) error {
 	switch o, err := ownerOf(local, remote); {
 	case err != nil:
-		return fmt.Errorf("ask the module tcp_diag for its owner: %w", err)
+		return fmt.Errorf("query the kernel module tcp_diag for the socket's owner: %w", err)
 	case o.state != state || o.inode == 0: // a closed socket seems to be root's
-		return errors.New("it is closed")
+		return errors.New("the socket is closed")
 	case k.pair.Simulated && int(o.uid) == os.Geteuid():
 	case o.uid != 0 || o.cgroup > rootCgroup:
-		return fmt.Errorf("it is not the kernel's, but of user %d in control group %d", o.uid, o.cgroup)
+		return fmt.Errorf("the socket does not belong to the kernel, but to user %d in control group %d", o.uid, o.cgroup)
 	}
 	return nil
 }

@@ -33,9 +33,9 @@ const (
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: 2 * time.Second, Count: 120}
 
 var (
-	errSecret  = errors.New("the relay there has another secret")
+	errSecret  = errors.New("the mirror's relay on the other node has a different secret")
 	errOwnEnd  = errors.New("the address leads back to this node")
-	errSurplus = errors.New("the other relay does not need the link")
+	errSurplus = errors.New("the mirror's relay on the other node does not need this connection")
 )
 
 // lot is drawn at random by each end.

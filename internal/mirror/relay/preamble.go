@@ -15,7 +15,7 @@ import (
 // begins with that first byte.
 const magic = "isonomia-mirror/1\n"
 
-var errPreamble = errors.New("the connection is not that of a mirror's relay")
+var errPreamble = errors.New("the connection does not come from the relay of a mirrored disk")
 
 func preamble(pair detached.Tag) []byte { return append([]byte(magic), pair[:]...) }
 

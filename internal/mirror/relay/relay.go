@@ -40,7 +40,7 @@ func socketOf(dataDir, name string) detached.Socket {
 // Ensure starts or updates the relay of a pair. A change of Peer alone leaves an established stream as it is.
 func Ensure(ctx context.Context, p Pair) error {
 	if p.Secret == "" || !isLocal(p.Own) || !isLocal(p.Relay) {
-		return fmt.Errorf("the relay of %s needs a secret, and two ends on the loopback device", p.Name)
+		return fmt.Errorf("the relay of %s needs a secret, and two addresses on the loopback device", p.Name)
 	}
 	dir, err := filepath.Abs(p.DataDir)
 	if err != nil {
@@ -60,7 +60,7 @@ func Trouble(dataDir, name string) string {
 	defer cancel()
 	trouble, err := socketOf(dataDir, name).Trouble(ctx)
 	if err != nil && !errors.Is(err, detached.ErrNotRunning) {
-		return "the mirror's relay does not answer"
+		return "the relay process of the mirrored disk does not answer"
 	}
 	return trouble
 }

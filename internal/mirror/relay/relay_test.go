@@ -245,7 +245,7 @@ func TestPairConnectsAgain(t *testing.T) {
 func TestTroubleNamesTheCause(t *testing.T) {
 	a, b := newPair(t)
 	ensure(t, a)
-	a.awaitTrouble(t, "no relay of this mirror answers")
+	a.awaitTrouble(t, "no relay process of this mirrored disk answers")
 	b.Secret = "another"
 	ensure(t, b)
 	a.awaitTrouble(t, errSecret.Error())

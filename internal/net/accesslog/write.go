@@ -83,7 +83,7 @@ func (w *Writer) Flush() {
 		if err != nil {
 			w.dropped.Add(uint64(n))
 			if !w.failing {
-				w.log.Warn("the access log loses entries", "err", err)
+				w.log.Warn("cannot write the ingress's access log, so entries are being lost", "err", err)
 			}
 		}
 		rest, w.failing = rest[n:], err != nil

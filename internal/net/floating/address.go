@@ -77,7 +77,7 @@ func (a *address) attend(ctx context.Context) error {
 	err = a.hold(ctx, at, net)
 	at.remove()
 	a.status.Store(&Status{})
-	if a.log.Info("the floating address is given up", "err", err); err == nil {
+	if a.log.Info("this node has released the floating address", "err", err); err == nil {
 		wait.For(ctx, yieldFor)
 	}
 	return err
@@ -123,7 +123,7 @@ func awaitRival(ctx context.Context, net segment) (string, error) {
 
 // hold keeps the address until ctx ends, or until it gives way to another machine.
 func (a *address) hold(ctx context.Context, at place, net segment) error {
-	a.log.Info("the floating address is taken", "interface", at.link.Name)
+	a.log.Info("this node has taken the floating address", "interface", at.link.Name)
 	var rival word
 	var renewed, contested time.Time
 	for round, due := 0, time.After(0); ; {

@@ -33,20 +33,20 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 	}
 	assigned, err := netlink.AddrList(nil, family)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return p, fmt.Errorf("its addresses cannot be listed: %w", err)
+		return p, fmt.Errorf("the node's IP addresses cannot be listed: %w", err)
 	}
 	for _, a := range assigned {
 		if a.IP.Equal(ip.AsSlice()) {
 			p.present, p.permanent = isOurs(a), p.permanent || !isOurs(a)
 		}
 		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !isOurs(a) {
-			return p, errors.New("it is the broadcast address of its network")
+			return p, errors.New("the floating address is the broadcast address of its network")
 		}
 	}
 	index := loopbackIndex
 	switch {
 	case p.permanent && !routed:
-		return p, errors.New("it is one of the machine's own addresses")
+		return p, errors.New("the floating address is one of the machine's own addresses")
 	case !p.permanent && os.Geteuid() != 0:
 		return p, errors.New("the agent does not run as root")
 	case !routed:
@@ -58,7 +58,7 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 	switch p.link, err = net.InterfaceByIndex(index); {
 	case err != nil || routed:
 	case len(p.link.HardwareAddr) != ethernetAddrBytes:
-		err = fmt.Errorf("its network is behind %s, which is no Ethernet", p.link.Name)
+		err = fmt.Errorf("the floating address's network is reached through %s, which is not an Ethernet interface", p.link.Name)
 	default:
 		err = p.checkLink()
 	}
@@ -83,7 +83,7 @@ func isOurs(a netlink.Addr) bool {
 func linkTo(ip netip.Addr, family int) (int, error) {
 	routes, err := netlink.RouteList(nil, family)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return 0, fmt.Errorf("its routes cannot be listed: %w", err)
+		return 0, fmt.Errorf("the node's routes cannot be listed: %w", err)
 	}
 	index, longest := 0, 0
 	for _, r := range routes { // of equal ones, the kernel lists that with the best metric first
@@ -95,7 +95,7 @@ func linkTo(ip netip.Addr, family int) (int, error) {
 		}
 	}
 	if index == 0 {
-		return 0, errors.New("no interface is in its network")
+		return 0, errors.New("no interface of the node is in the floating address's network")
 	}
 	return index, nil
 }
@@ -113,7 +113,7 @@ func (p place) add() error {
 		return err
 	}
 	if err := netlink.AddrReplace(p.entry()); err != nil {
-		return fmt.Errorf("it cannot be added to %s: %w", p.link.Name, err)
+		return fmt.Errorf("the floating address cannot be added to %s: %w", p.link.Name, err)
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func dial(link *net.Interface, ip netip.Addr) (s segment, err error) {
 		s, err = dialNDP(link, ip)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("it cannot be announced on %s: %w", link.Name, err)
+		return nil, fmt.Errorf("the floating address cannot be announced on %s: %w", link.Name, err)
 	}
 	return s, nil
 }

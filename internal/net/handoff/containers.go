@@ -64,7 +64,7 @@ func enter(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
 	defer d.Close()
 	c, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: filepath.Join(fmt.Sprint("/proc/self/fd/", d.Fd()), ContainersName)}) // dir may be too long
 	if err != nil {
-		return nil, errors.New("ask the keeper for a container: " + err.Error())
+		return nil, errors.New("ask the keeper process for a connection to a container: " + err.Error())
 	}
 	defer c.Close()
 	if err := errors.Join(c.SetDeadline(time.Now().Add(timeout)), json.NewEncoder(c).Encode(e)); err != nil {

@@ -64,7 +64,7 @@ func Pair() (keeper *net.UnixConn, proxy *os.File, err error) {
 // Open takes over the descriptor of a channel's end.
 func Open(fd int) (*net.UnixConn, error) {
 	if kind, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || kind != unix.SOCK_SEQPACKET {
-		return nil, errors.New("only a keeper can start the proxy")
+		return nil, errors.New("only the keeper process can start the proxy")
 	}
 	f := os.NewFile(uintptr(fd), "channel")
 	defer f.Close()

@@ -45,7 +45,7 @@ func replace(path string, text []byte) error {
 	}
 	fresh := path + ".new"
 	if err := errors.Join(makeDir(filepath.Dir(path)), os.WriteFile(fresh, text, 0o644), os.Chmod(fresh, 0o644)); err != nil {
-		return fmt.Errorf("write the names of services: %w", err)
+		return fmt.Errorf("write the hosts file with the names of services: %w", err)
 	}
 	return os.Rename(fresh, path)
 }

@@ -51,7 +51,7 @@ func PeerOf(c *net.UnixConn) (Peer, error) {
 		}
 	})
 	if err := errors.Join(err, failed); err != nil {
-		return Peer{}, fmt.Errorf("read who is at the other end: %w", err)
+		return Peer{}, fmt.Errorf("read the credentials of the Unix socket's peer: %w", err)
 	}
 	return Peer{UID: int(cred.Uid), GID: int(cred.Gid), PID: int(cred.Pid), handle: handle}, nil
 }
@@ -96,7 +96,7 @@ func CheckPeer(c *net.UnixConn) error {
 	}
 	defer p.Close()
 	if p.UID != 0 && p.UID != os.Geteuid() {
-		return fmt.Errorf("refuse peer of uid %d", p.UID)
+		return fmt.Errorf("refused a connection from uid %d", p.UID)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (p Peer) Kill() (err error) {
 	case p.PID > 0:
 		err = unix.Kill(p.PID, unix.SIGKILL)
 	default:
-		err = errors.New("it is in another PID namespace")
+		err = errors.New("the process is in another PID namespace")
 	}
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill process %d: %w", p.PID, err)

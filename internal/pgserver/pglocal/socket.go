@@ -66,7 +66,7 @@ func shorten(dir string) (string, error) {
 	}
 	links, err := linksDir()
 	if err != nil {
-		return "", fmt.Errorf("make a short name for %s: %w", dir, err)
+		return "", fmt.Errorf("create a shorter path to the socket directory %s: %w", dir, err)
 	}
 	link := filepath.Join(links, fmt.Sprintf("%.12x", sha256.Sum256([]byte(dir))))
 	if err := os.Symlink(dir, link); errors.Is(err, fs.ErrExist) {
@@ -94,7 +94,7 @@ func linksDir() (string, error) {
 	}
 	var st syscall.Stat_t
 	if err := syscall.Lstat(dir, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || int(st.Uid) != self {
-		return "", errors.Join(err, fmt.Errorf("%s is not the agent's directory: remove it", dir))
+		return "", errors.Join(err, fmt.Errorf("%s is not a directory that belongs to the agent: remove it", dir))
 	}
 	return dir, nil
 }

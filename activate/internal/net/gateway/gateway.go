@@ -71,7 +71,7 @@ func (g *Gateway) build(container *os.File) (err error) {
 		return err
 	}
 	if err := g.steer(); err != nil {
-		return fmt.Errorf("attach BPF at socket lookup: %w", err)
+		return fmt.Errorf("attach the BPF program for socket lookup: %w", err)
 	}
 	return nil
 }

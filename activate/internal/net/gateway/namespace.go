@@ -89,7 +89,7 @@ func wire(inner, outer *os.File) error {
 		pair := netlink.NewVeth(netlink.NewLinkAttrs())
 		pair.Name, pair.Index, pair.PeerName, pair.PeerNamespace = "container", gatewayIndex, device, netlink.NsFd(inner.Fd())
 		if err := netlink.LinkAdd(pair); err != nil {
-			return fmt.Errorf("make a veth pair: %w", err)
+			return fmt.Errorf("create a veth pair: %w", err)
 		}
 		_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // it would answer for hosts that are down
 		_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0)

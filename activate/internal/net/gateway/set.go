@@ -64,7 +64,7 @@ func (s *Set) add(o Owner, fill func(*Gateway) error) (*Gateway, error) {
 	g.ctx, g.end = context.WithCancel(context.Background())
 	if err := fill(g); err != nil {
 		g.close()
-		return nil, fmt.Errorf("set up its network: %w", err)
+		return nil, fmt.Errorf("set up the container's network: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -72,7 +72,7 @@ func (h *Hooks) load(inherited map[string]int) error {
 func (k *kernel) put(all rules) error {
 	for at, v := range all {
 		if err := k.rules.Put(&at, &v); err != nil {
-			return fmt.Errorf("give a rule to the kernel: %w", err)
+			return fmt.Errorf("add a port rule to the kernel's BPF map: %w", err)
 		}
 	}
 	return nil
@@ -80,7 +80,7 @@ func (k *kernel) put(all rules) error {
 
 func (k *kernel) remove(at key) error {
 	if err := k.rules.Delete(&at); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-		return fmt.Errorf("take a rule from the kernel: %w", err)
+		return fmt.Errorf("remove a port rule from the kernel's BPF map: %w", err)
 	}
 	return nil
 }

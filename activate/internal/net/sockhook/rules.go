@@ -34,11 +34,11 @@ type Table struct {
 // Check returns an error if t is invalid.
 func (t Table) Check() error {
 	if min(t.FrontPort, t.DNSPort) < 0 || max(t.FrontPort, t.DNSPort) > math.MaxUint16 {
-		return fmt.Errorf("the proxy's ports are %d and %d", t.FrontPort, t.DNSPort)
+		return fmt.Errorf("the proxy's ports %d and %d are invalid", t.FrontPort, t.DNSPort)
 	}
 	for _, r := range t.Redirects {
 		if !r.From.IsValid() || (r.From.Port() == 0) != (r.Slot > 0) || r.Route > routing.MaxRouteID {
-			return fmt.Errorf("redirect from %s to route %d", r.From, r.Route)
+			return fmt.Errorf("invalid redirect from %s to route %d", r.From, r.Route)
 		}
 	}
 	for _, c := range t.Closed {

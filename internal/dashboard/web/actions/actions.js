@@ -58,7 +58,7 @@ export const start = (system, service) => ({
   role: "deployer",
   system,
   command: () => command(`start ${service}`, system),
-  plan: () => generation({ system, kind: "start", services: [service] }, "The services that it depends on start too."),
+  plan: () => generation({ system, kind: "start", services: [service] }, "The services that this service depends on start too."),
 });
 
 /** @param {string} system @param {string} service @returns {Action} */
@@ -73,7 +73,7 @@ export const stop = (system, service) => ({
   plan: () =>
     generation(
       { system, kind: "stop", services: [service] },
-      "It stays stopped until somebody starts it, and so do the services that depend on it. Its data are kept.",
+      "The service and the services that depend on it stay stopped until somebody starts them. The service's data is kept.",
     ),
 });
 
@@ -95,7 +95,7 @@ export const runJob = (system, job) => ({
     );
     return {
       summary: plan.summary,
-      steps: [...steps, "This page shows its output, and how it ended."],
+      steps: [...steps, "This page shows the job's output and result."],
       warnings: plan.plans.flatMap(({ warnings = [] }) => warnings),
       plans: [], // they call the run a restart
       run: run && (() => run().then(() => `${job} was started.`)),
@@ -118,14 +118,14 @@ export const maintenance = (system, on, urls, host) => ({
   command: () => command(`ingress maintenance ${on ? "on" : "off"}${host ? ` ${host}` : ""}`, system),
   plan: async () => ({
     summary: on
-      ? "The services keep running. The page stays until you end the maintenance, even after a deployment."
+      ? "The services keep running. The maintenance page stays until you end the maintenance, even after a deployment."
       : "No service restarts.",
-    steps: urls.map((url) => `Visitors of ${url} ${on ? "see the maintenance page" : "reach the site again"}.`),
+    steps: urls.map((url) => `Clients of ${url} ${on ? "see the maintenance page" : "reach the site again"}.`),
     warnings: [],
     plans: [],
     async run() {
       await post("/v1/ingress/maintenance", { system, on, hosts: host ? [host] : [] });
-      return on ? "Visitors see the maintenance page." : "The maintenance has ended.";
+      return on ? "Clients see the maintenance page." : "The maintenance has ended.";
     },
   }),
 });
@@ -142,7 +142,7 @@ export const scale = (system, service, present) => ({
   plan: ({ instances }) =>
     generation(
       { system, kind: "scale", services: [service], instances },
-      "The next deployment goes back to the number in its model.",
+      "The next deployment resets the number of instances to that in its Compose file or HCL model.",
     ),
 });
 
@@ -153,12 +153,12 @@ export const rollback = (system, to = 0) => ({
   icon: "undo-2",
   role: "deployer",
   system,
-  checkbox: "Keep the present values of secrets, because a password was changed on purpose",
+  checkbox: "Keep the current values of secrets, because a password was changed on purpose",
   command: ({ checked }) => command(`rollback${to ? ` --to ${to}` : ""}${checked ? " --keep-secrets" : ""}`, system),
   plan: ({ checked }) =>
     generation(
       { system, kind: "rollback", to, keep_secrets: checked || undefined }, // an earlier release does not know the field
-      "The earlier model is deployed again. Data are not rolled back.",
+      "The earlier configuration is deployed again. Data is not rolled back.",
     ),
 });
 
@@ -173,7 +173,7 @@ export const drain = (node, undo) => ({
     ...(await post("/v1/drain/plan", { node, undo })),
     async run() {
       await post("/v1/drain", { node, undo });
-      return undo ? `${node} takes services again.` : `${node} is being drained.`;
+      return undo ? `${node} accepts services again.` : `${node} is being drained.`;
     },
   }),
 });

@@ -18,10 +18,10 @@ export function useObstacle(needed) {
   const caller = useQuery("/v1/entrance").data?.caller;
   const { state } = useStore(connection);
   if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy)) {
-    return `This needs the role ${needed}. Yours is ${caller.role}.`;
+    return `This action needs the role ${needed}. Your role is ${caller.role}.`;
   }
   if (state === "offline") return "The server does not answer. If its machine is down, open the dashboard of another manager.";
-  return state === "stale" ? "Nothing can be changed without a leader. The overview says how to get one back." : "";
+  return state === "stale" ? "Nothing can be changed without a leader. The overview explains how to get a leader again." : "";
 }
 
 /** @typedef {Pick<Action, "verb" | "title" | "icon" | "role"> & {press: () => void, primary?: boolean}} ButtonProps */

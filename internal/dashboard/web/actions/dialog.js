@@ -46,8 +46,8 @@ function usePlan(action, choices, round) {
 
 /** @param {Result<Proposal>} plan @param {boolean} busy */
 function footnote(plan, busy) {
-  if (busy) return "This goes on if you close the dialog.";
-  return plan.error ? "This is checked again when the cluster changes." : "Recorded in the audit log.";
+  if (busy) return "The operation continues if you close the dialog.";
+  return plan.error ? "The plan is checked again when the cluster changes." : "Recorded in the audit log.";
 }
 
 /** @param {{action: Action, close: () => void}} props */

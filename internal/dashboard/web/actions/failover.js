@@ -48,7 +48,7 @@ async function planTakeOver(system, requests) {
   }
   return {
     summary: plans.map(sourceOfData).join("\n"),
-    steps: [...plans.flatMap(({ steps }) => steps), "The services that use these data start again."],
+    steps: [...plans.flatMap(({ steps }) => steps), "The services that use this data start again."],
     warnings: plans.flatMap(({ warnings }) => warnings),
     // Each forecast assumes that the other data stay where they are, so only a single one is true.
     plans: plans.length === 1 ? plans.flatMap((plan) => plan.plans) : [],

@@ -9,7 +9,7 @@ import { commandLine } from "./text.js";
 /** @type {Record<Api["OutageRemedy"]["action"], (system: string, nodes: string) => string>} */
 const HEADINGS = {
   take_over: (system, nodes) => `To bring ${system} back, take over from ${nodes}`,
-  wait: (system, nodes) => `${system} comes back without ${nodes} by itself`,
+  wait: (system, nodes) => `${system} recovers automatically without ${nodes}`,
   restore: (system) => `To bring ${system} back, choose a copy of its data`,
   start_node: (system, nodes) => `To bring ${system} back, start ${nodes} again`,
 };

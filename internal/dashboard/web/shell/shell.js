@@ -33,7 +33,7 @@ function listenToKeys(jump) {
 
 /** @param {string} state of the connection @param {boolean} failing whether the last query failed */
 function staleReason(state, failing) {
-  if (state === "stale") return "The node that answers is cut off from the leader.";
+  if (state === "stale") return "The node that answers is disconnected from the cluster's leader.";
   return state === "offline" || failing
     ? "The server does not answer. Reconnecting… If its machine is down, open the dashboard of another manager."
     : "";
@@ -48,7 +48,7 @@ function Messages({ stale }) {
   return html`
     <div class="messages" role="status">
       ${message && notice(message.verdict, html`<div class="row"><p class="grow">${message.text}</p>${dismiss}</div>`)}
-      ${stale && notice("stale", html`<p><strong>These data are stale.</strong>${[" ", stale, age]}</p>`)}
+      ${stale && notice("stale", html`<p><strong>This data is stale.</strong>${[" ", stale, age]}</p>`)}
     </div>
   `;
 }

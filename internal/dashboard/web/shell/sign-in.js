@@ -25,7 +25,7 @@ export function SignIn() {
   const type = (event) => setTyped(event.currentTarget.value);
   const [advice, command] =
     location.protocol === "https:"
-      ? ["To create a token, on a manager or after a login:", "isonomia api-token create NAME"]
+      ? ["To create a token, run this on a manager or after isonomia login:", "isonomia api-token create NAME"]
       : ["Each start of this command prints a URL with a new token:", "isonomia ui"];
   return html`
     <main class="sign-in">

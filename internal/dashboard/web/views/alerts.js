@@ -13,7 +13,7 @@ const FIRST_ALERTS = 50;
 /** @param {Api["Alert"][]} alerts */
 function alertList(alerts) {
   if (alerts.length === 0) {
-    return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
+    return empty("circle-check", "No alerts", "A problem that persists becomes an alert, which is sent to the receivers.");
   }
   return problemList(alerts, FIRST_ALERTS, (alert) => [
     badge(alert.status),
@@ -35,7 +35,7 @@ function receiverTable(receivers) {
   if (receivers.length === 0) {
     return empty(
       "bell",
-      "Nobody is told of problems",
+      "Nobody is notified of problems",
       "Send alerts to a chat, a mailbox, a webhook or Alertmanager.",
       "isonomia alerts receiver add ops slack < slack-url.txt",
     );
@@ -63,7 +63,7 @@ const silenceTable = (silences) =>
 
 /** @param {{overview: Api["Overview"]}} props */
 export const Alerts = ({ overview }) => [
-  h(PageHeader, { title: "Alerts", about: "Problems that last, and who is told of them." }),
+  h(PageHeader, { title: "Alerts", about: "Problems that persist, and who is notified of them." }),
   remedyList(overview.systems),
   loaded(useQuery("/v1/alerts"), ({ alerts, receivers, silences }) => [
     section("Open", alertList(alerts)),

@@ -10,7 +10,7 @@ import { Timeline } from "./timeline.js";
 /** @param {Api["BackupStatus"][]} states */
 function stateTable(states) {
   if (states.length === 0) {
-    return empty("database", "No service has managed state", "Deploy a database, or give a service a state block.");
+    return empty("database", "No service has managed data", "Deploy a database, or give a service a state block.");
   }
   return table(
     states,
@@ -31,7 +31,7 @@ function remoteTable(remotes) {
   if (remotes.length === 0) {
     return empty(
       "cloud-upload",
-      "No backups leave the site",
+      "No off-site backups are set up",
       "Add an S3 bucket, an SFTP server or a directory.",
       "isonomia backup remote add NAME URL",
     );

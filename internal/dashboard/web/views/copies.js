@@ -15,7 +15,9 @@ function age({ current, at }) {
 
 /** @param {Api["DataCopy"]} copy */
 function note({ in_reach, only }) {
-  return muted([!in_reach && "Its node is down.", only && "These data are only there."].filter(Boolean).join(" "));
+  return muted(
+    [!in_reach && "The node with this copy is down.", only && "No other copy has this data."].filter(Boolean).join(" "),
+  );
 }
 
 /** @param {{system: string, service: string}} props */

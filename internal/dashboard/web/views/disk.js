@@ -31,7 +31,7 @@ function shares(disk) {
       ["Taken by", ({ what }) => what],
       ["Share of the disk", share],
     ]),
-    html`<p class="muted small">${bytes(disk.free)} are free. Snapshots leave ${bytes(disk.reserve)} to the services.</p>`,
+    html`<p class="muted small">${bytes(disk.free)} are free. Snapshots leave ${bytes(disk.reserve)} free for the services.</p>`,
   ];
 }
 

@@ -48,7 +48,7 @@ export function EventTable({ route, of }) {
       : empty(
           "activity",
           search ? "No entry matches" : "Nothing has happened",
-          "Each node keeps its recent entries. New ones appear here at once.",
+          "Each node keeps its recent entries. New entries appear here immediately.",
         );
   });
   return html`
@@ -60,12 +60,12 @@ export function EventTable({ route, of }) {
 }
 
 export const Events = () => [
-  h(PageHeader, { title: "Events", about: "What the nodes noticed, the newest first." }),
+  h(PageHeader, { title: "Events", about: "Events that the nodes recorded, newest first." }),
   h(EventTable, { route: "/v1/events" }),
 ];
 
 export const Audit = () => [
-  h(PageHeader, { title: "Audit", about: "Who asked for which change, here or on the command line." }),
+  h(PageHeader, { title: "Audit", about: "Who requested which change, in the dashboard or on the command line." }),
   loaded(useQuery("/v1/entrance"), ({ caller }) =>
     caller?.may_operate !== false
       ? h(EventTable, { route: "/v1/audit" })

@@ -13,7 +13,11 @@ const fileSection = (name, text) =>
 /** @param {Api["DeployedProject"]} deployed */
 function projectFiles({ system, project, at, by }) {
   if (!project) {
-    return empty("folder", "The files were not kept", "An earlier release made this deployment. The next one stores its files.");
+    return empty(
+      "folder",
+      "The files were not kept",
+      "An earlier release made this deployment. The next deployment stores its files.",
+    );
   }
   const files = project.files ?? {};
   const mainFilesFirst = new Set([...(project.main ?? []), ...Object.keys(files).toSorted()]);
@@ -32,7 +36,7 @@ function projectFiles({ system, project, at, by }) {
 function ProjectFiles({ status: { system, deployed } }) {
   const answer = useAnswer(() => post("/v1/project", { system }), `${system} ${deployed?.at}`);
   if (answer.error?.code === "not_found") {
-    return empty("folder", "No Compose files", "This system was deployed from a model.", command("config show", system));
+    return empty("folder", "No Compose files", "This system was deployed from an HCL model.", command("config show", system));
   }
   return loaded(answer, projectFiles);
 }

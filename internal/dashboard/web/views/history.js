@@ -58,7 +58,7 @@ export function History({ status }) {
         return empty(
           "git-commit-horizontal",
           "No generations",
-          "Each deployment makes one.",
+          "Each deployment creates a generation, which is a numbered version of the system.",
           command("deploy DIR", status.system),
         );
       }

@@ -45,7 +45,7 @@ function howToUpdate(system, images) {
   const moved = [...new Set(images.filter(({ update }) => update?.moved).map(({ service }) => service))];
   const advice = [
     moved.length > 0 && [
-      html`<p class="small">To deploy the images that the tags name now:</p>`,
+      html`<p class="small">To deploy the images that the tags now point to:</p>`,
       commandLine(command(`up --pull always ${moved.join(" ")}`, system)),
     ],
     images.some(({ update }) => update?.newer_tags) &&

@@ -81,7 +81,7 @@ function ingressSection(ingress, alone) {
     urls.map(host),
     ways(ingress),
     faults.map((fault) => notice("warning", fault)),
-    maintenance && notice("warning", "Visitors see the maintenance page."),
+    maintenance && notice("warning", "Clients see the maintenance page."),
     nodes.map(({ name, fault }) => fault && notice("warning", `Node ${name}: ${fault}`)),
     table(paths, [
       ["Path", ({ prefix }) => html`<code>${prefix}</code>`],
@@ -129,5 +129,5 @@ export const Ingress = ({ status: { system } }) =>
   loaded(useQuery("/v1/ingress", { system }), (all) =>
     all.length > 0
       ? [bounded(all, 10, (shown) => shown.map((ingress) => ingressSection(ingress, all.length === 1))), h(Requests, { system })]
-      : empty("lock", "Nothing is published", html`In the model: <code>ingress "shop.example.org" { service = "web" }</code>`),
+      : empty("lock", "Nothing is published", html`In an HCL model: <code>ingress "shop.example.org" { service = "web" }</code>`),
   );

@@ -65,7 +65,7 @@ export function Logs({ system, service, instances }) {
   /** @param {Typing} event */
   const choose = (event) => setNode(event.currentTarget.value);
   const nothing = search
-    ? empty("search", "No line matches", "A search with capitals matches them exactly.")
+    ? empty("search", "No line matches", "A search that contains capital letters is case-sensitive.")
     : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
   return html`
     <div class="stack">

@@ -25,7 +25,7 @@ function details({ version, rtt, via, note, sick, relays, attributes }) {
     ["Version", version],
     ["Round trip", rtt && duration(rtt / 1e9)],
     ["Reached through", via],
-    ["Takes nothing new", sick],
+    ["Accepts no new instances", sick],
     ["Note", note],
     ["Relays connections", relays],
     ["Attributes", html`<div class="row wrap">${tags}</div>`],

@@ -38,7 +38,10 @@ export function Nodes({ overview }) {
   const { members, warning } = useQuery("/v1/members").data ?? {};
   const address = members?.find(({ name }) => name === overview.leader)?.address ?? "HOST:7878";
   return [
-    h(PageHeader, { title: "Nodes", about: "A bar shows what the machine uses, and its tick what services have reserved." }),
+    h(PageHeader, {
+      title: "Nodes",
+      about: "Each bar shows what the machine uses. The tick on the bar shows what services have reserved.",
+    }),
     h(NodeTable, { overview }),
     warning && notice("info", warning),
     section(
@@ -52,7 +55,7 @@ export function Nodes({ overview }) {
           </li>
           <li>
             <div class="stack">
-              Start the agent there.${commandLine(`isonomia agent --join ${address} --token-file token.txt`)}
+              Start the agent on the new machine.${commandLine(`isonomia agent --join ${address} --token-file token.txt`)}
             </div>
           </li>
         </ol>

@@ -112,7 +112,7 @@ export function Overview({ overview }) {
         : empty(
             "boxes",
             "Nothing is deployed yet",
-            "Describe your services in DIR/services.hcl, and watch them start here.",
+            "Describe your services in DIR/services.hcl and deploy them. They will appear here.",
             "isonomia deploy DIR",
           ),
     ),

@@ -67,7 +67,7 @@ function running(instances, replicas, of) {
     return empty(
       "box",
       `${of.service} has no instances`,
-      "It is not deployed, or no node can run it. Its logs and snapshots may still be there.",
+      "The service is not deployed, or no node can run it. Its logs and snapshots may still exist.",
     );
   }
   const serves = instances.some(({ ports }) => Object.keys(ports ?? {}).length > 0);
@@ -103,9 +103,9 @@ function actionsOf({ system, remedies }, { name, condition }, all) {
 
 /** @param {Api["Run"]} run */
 function lastRun({ outcome, exit_code, reason }) {
-  if (!outcome) return "the run by hand has not ended";
-  if (outcome === "done") return "the last run by hand succeeded";
-  return `the last run by hand failed: ${exit_code ? `exit code ${exit_code}` : reason}`;
+  if (!outcome) return "the manual run has not finished";
+  if (outcome === "done") return "the last manual run succeeded";
+  return `the last manual run failed: ${exit_code ? `exit code ${exit_code}` : reason}`;
 }
 
 /** @param {{overview: Api["Overview"], system: string, service: string, tab: string}} props */

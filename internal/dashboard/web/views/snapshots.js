@@ -30,7 +30,7 @@ export function Snapshots({ system, service }) {
       const none = empty(
         "camera",
         "No snapshots yet",
-        'Take one now, or give the state block an interval: every = "15m".',
+        'Take a snapshot now, or give the state block an interval: every = "15m".',
         command(`snapshot ${service}`, system),
       );
       return [none, copies];

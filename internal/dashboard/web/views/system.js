@@ -53,7 +53,7 @@ function page(status, problems, tab) {
   return [
     h(PageHeader, { title: system, badge: badge(condition), about, actions }),
     remedyList([status]),
-    closed.length > 0 && tab !== "ingress" && notice("warning", `Visitors of ${listed(closed)} see the maintenance page.`),
+    closed.length > 0 && tab !== "ingress" && notice("warning", `Clients of ${listed(closed)} see the maintenance page.`),
     tabs(status.compose ? TABS : TABS_OF_A_MODEL, tab, (name) => systemLink(system, name)),
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
