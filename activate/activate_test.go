@@ -89,12 +89,12 @@ func FuzzParseSocket(f *testing.F) {
 func TestErrorsSayWhatAnOperatorNeeds(t *testing.T) {
 	t.Parallel()
 	for want, err := range map[string]error{
-		"port 80 (web) is taken by pid 7 (nginx -g)":                        &PortTakenError{Name: "web", Port: 80, PID: 7, Program: "nginx -g"},
+		"port 80 (web) is taken by pid 7 (nginx -g)":                    &PortTakenError{Name: "web", Port: 80, PID: 7, Program: "nginx -g"},
 		"port 80 (web) is taken by a process that the agent cannot see": &PortTakenError{Name: "web", Port: 80},
-		`command "bin/x": not found in package /p`:                          &CommandError{Command: "bin/x", Where: "package /p", Reason: "not found"},
-		"not ready within 30s: GET /: 503; last output: a | b":              &NotReadyError{Within: 30 * time.Second, Last: "GET /: 503", Output: []string{"a", "b"}},
-		"exited with status 3 after 0.2 s; no output":                       &ExitedError{Exit: Exit{Code: 3, After: 200 * time.Millisecond}},
-		"killed by signal 9 (killed) after 2m5s; last output: x":            &ExitedError{Exit: Exit{Code: -1, Signal: 9, After: 125 * time.Second}, Output: []string{"x"}},
+		`command "bin/x": not found in package /p`:                      &CommandError{Command: "bin/x", Where: "package /p", Reason: "not found"},
+		"not ready within 30s: GET /: 503; last output: a | b":          &NotReadyError{Within: 30 * time.Second, Last: "GET /: 503", Output: []string{"a", "b"}},
+		"exited with status 3 after 0.2 s; no output":                   &ExitedError{Exit: Exit{Code: 3, After: 200 * time.Millisecond}},
+		"killed by signal 9 (killed) after 2m5s; last output: x":        &ExitedError{Exit: Exit{Code: -1, Signal: 9, After: 125 * time.Second}, Output: []string{"x"}},
 	} {
 		if err.Error() != want {
 			t.Errorf("got %q, want %q", err, want)

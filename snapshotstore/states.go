@@ -243,7 +243,7 @@ func (s *Store) putRoot(ctx context.Context, objects *tree.Writer, root *tree.Sn
 			return nil
 		}
 		if err != nil {
-			s.log.Warn("cannot use an earlier snapshot as the base of the new snapshot", "root", id.String(), "error", err)
+			s.log.Warn("cannot check that an earlier snapshot is complete, so it is not reused", "root", id.String(), "error", err)
 		}
 	}
 	info.Root, err = objects.Emit(root.Append(nil))

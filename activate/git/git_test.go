@@ -135,11 +135,11 @@ func TestDumpFailures(t *testing.T) {
 	}
 	real := statetest.Need(t, "git")
 	for name, script := range map[string]string{
-		"nothing":   `exit 0`,
-		"one ref":   `case "$*" in *for-each-ref*) ` + real + ` "$@" | head -n 1;; *) exec ` + real + ` "$@";; esac`,
-		"cut":       `case "$*" in *for-each-ref*) ` + real + ` "$@" | head -c 50;; *) exec ` + real + ` "$@";; esac`,
-		"bad fsck":  `case "$*" in *fsck*) echo missing blob >&2; exit 2;; *) exec ` + real + ` "$@";; esac`,
-		"killed":    `case "$*" in *fsck*) kill -9 $$;; *) exec ` + real + ` "$@";; esac`,
+		"nothing":                 `exit 0`,
+		"one ref":                 `case "$*" in *for-each-ref*) ` + real + ` "$@" | head -n 1;; *) exec ` + real + ` "$@";; esac`,
+		"cut":                     `case "$*" in *for-each-ref*) ` + real + ` "$@" | head -c 50;; *) exec ` + real + ` "$@";; esac`,
+		"bad fsck":                `case "$*" in *fsck*) echo missing blob >&2; exit 2;; *) exec ` + real + ` "$@";; esac`,
+		"killed":                  `case "$*" in *fsck*) kill -9 $$;; *) exec ` + real + ` "$@";; esac`,
 		"not a valid object name": `case "$*" in *for-each-ref*) ` + real + ` "$@"; exit 1;; *) exec ` + real + ` "$@";; esac`,
 	} {
 		bad := in

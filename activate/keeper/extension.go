@@ -57,7 +57,7 @@ func (k *keeper) freeze(in *instance, late bool) bool {
 		return in.frozen
 	}
 	err := in.family.still(true)
-	k.log.Warn("the node's lease expired while the service was paused: freezing the service's processes", "start", in.spec.ID, "error", err)
+	k.log.Warn("the node's lease expired while the machine or the keeper process was paused: freezing the processes of an exclusive service", "start", in.spec.ID, "error", err)
 	in.frozen = true
 	return err == nil
 }

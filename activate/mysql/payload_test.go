@@ -55,7 +55,7 @@ func oddDatabase(t *testing.T, d *daemon) {
 		CREATE ROLE everywhere; GRANT SELECT ON *.* TO everywhere`)
 	in, m = other.instance(t, "renamed"), New(t.TempDir())
 	cut := changed(t, p, rowsFile, func(s string) string { return s[:strings.LastIndex(s, "INSERT INTO")] })
-	if err := m.Load(ctx, in, activate.Payload{Dir: cut.Dir}); err == nil || !strings.Contains(err.Error(), "cut short") {
+	if err := m.Load(ctx, in, activate.Payload{Dir: cut.Dir}); err == nil || !strings.Contains(err.Error(), "is truncated") {
 		t.Errorf("an import without its last statements: %v", err)
 	}
 	succeed(t, m.Load(ctx, in, activate.Payload{Dir: p.Dir}), m.Start(ctx, in))
@@ -86,7 +86,7 @@ func TestCheckArchive(t *testing.T) {
 	const begin, end, table = "/*!40111 SET @OLD_SQL_NOTES=@@SQL_NOTES */;\n", "/*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;\n", "CREATE TABLE t (i INT);\n"
 	for dump, want := range map[string]string{
 		table: "<nil>", begin + end: "<nil>", "-- Server version\t8.4.2\n" + table: "<nil>",
-		"": "no statements", "-- MariaDB dump\n--\n": "no statements", begin + table: "cut short",
+		"": "no statements", "-- MariaDB dump\n--\n": "no statements", begin + table: "is truncated",
 		"-- Server version\t11.4.2-MariaDB\n" + table: "do not load",
 	} {
 		dir := t.TempDir()

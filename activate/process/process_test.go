@@ -372,7 +372,7 @@ func TestPrepare(t *testing.T) {
 		`command "../../bin/sh": leads out in package`: func(in *activate.Instance) { in.Spec.Command = []string{"../../bin/sh"} },
 		`command "": empty in the spec`:                func(in *activate.Instance) { in.Spec.Command = nil },
 		`find user "no-such-user"`:                     func(in *activate.Instance) { in.Spec.User = "no-such-user" },
-		`the service has no port "x"`:                           func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Port: "x"} },
+		`the service has no port "x"`:                  func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Port: "x"} },
 		`2 of http, tcp, command and notify`:           func(in *activate.Instance) { in.Spec.Health = &activate.Health{TCP: true, Notify: true} },
 		`0 of http, tcp, command and notify`:           func(in *activate.Instance) { in.Spec.Health = &activate.Health{} },
 		`does not begin with a slash`: func(in *activate.Instance) {

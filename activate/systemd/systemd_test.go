@@ -88,7 +88,7 @@ func TestInside(t *testing.T) {
 	}
 	see(2)
 	broken := service("broken", map[string]string{"broken.service": "[Service]\nExecStart=/bin/false\n"})
-	if err := m.Start(ctx, broken); err == nil || !strings.Contains(err.Error(), "unit broken.service has ended: exit-code, exit status 1") {
+	if err := m.Start(ctx, broken); err == nil || !strings.Contains(err.Error(), "unit broken.service has stopped: exit-code, exit status 1") {
 		t.Errorf("a unit that fails: %v", err)
 	}
 	see(2)

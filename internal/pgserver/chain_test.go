@@ -147,8 +147,8 @@ func TestChainRecovers_Long(t *testing.T) {
 	lineage, _ := s.Lineage()
 	for want, change := range map[string]func(string){
 		"before the end of the snapshot": func(dir string) { ok(os.Truncate(filepath.Join(dir, walDir, end.Segment), 100)) },
-		"recovery target":             until(time.Now()),
-		"not a regular file":          func(dir string) { ok(os.Symlink(crashed, dir+"/pg_tblspc/1")) },
+		"recovery target":                until(time.Now()),
+		"not a regular file":             func(dir string) { ok(os.Symlink(crashed, dir+"/pg_tblspc/1")) },
 	} {
 		err := m.Load(ctx, in, payload(chain, change))
 		if now, _ := s.Lineage(); err == nil || !strings.Contains(err.Error(), want) || now != lineage {

@@ -37,7 +37,7 @@ async function act(verb, plan, result, within) {
 
 await step("visitors see the maintenance page until it is ended", async () => {
   await visit("/systems/shop");
-  await act("Begin maintenance", "Visitors of http://shop.test", "see the maintenance page");
+  await act("Begin maintenance", "Clients of http://shop.test", "see the maintenance page");
   await cluster("site-answers-503");
   await see("see the maintenance page", "main .notice");
   await inspect("maintenance");

@@ -20,7 +20,7 @@ const bytesPerSecond = (n) => `${bytes(n)}/s`;
 /** @satisfies {Record<string, Measure>} */
 export const MEASURES = {
   cpu: {
-    title: "CPU, as a share of one core",
+    title: "Processor use, as a share of one core",
     format: percent,
     least: 0.01,
     lines: { node: (p) => p.used.cpu, Isonomia: (p) => p.own?.cpu },
