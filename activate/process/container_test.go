@@ -14,7 +14,7 @@ func TestContainerUser(t *testing.T) {
 	const passwd, group = "root:x:0:0::/root:\napp:x:1000:100::/home/app:\nfar:x:70000:0:::\n", "staff:x:50:app\naudio:x:29:\n"
 	for name, want := range map[string]string{
 		"": "{0 0 [0 29]} /root", "app": "{1000 100 [29 50 100]} /home/app", "app:staff": "{1000 50 [29 50]}", "7:8": "{7 8 [8 29]} /",
-		"nobody": "specify a user of the image", "far": "beyond 65535",
+		"nobody": "specify a user of the image", "far": "above 65535",
 	} {
 		if got := fmt.Sprintln(findUser(name, []string{"audio"}, passwd, group)); !strings.Contains(got, want) {
 			t.Errorf("%q: %s", name, got)

@@ -110,7 +110,7 @@ func TestLoadAsksAServer(t *testing.T) {
 	}{
 		{want: "too short"},
 		{want: "does not end", dataset: good[:len(good)-3]},
-		{want: "redis 99.0 wrote it", dataset: sealed("REDIS0079\xfa\x09redis-ver\x0499.0" + oneKey)},
+		{want: "written by redis 99.0", dataset: sealed("REDIS0079\xfa\x09redis-ver\x0499.0" + oneKey)},
 		{want: "databases", dataset: sealed("REDIS0009\xfe\x20" + oneKey)},
 		{want: "cannot read", dataset: sealed("REDIS0009\x00\x01k\x30short")},
 		{want: "found 1 keys", dataset: sealed("REDIS0009\xfe\x00\xfb\x02\x00" + oneKey)},

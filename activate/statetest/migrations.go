@@ -76,7 +76,7 @@ func Migrate(t *testing.T, s Migrated) {
 		start(good)
 		holds("1")
 	}
-	start(s.In, "2.sql", "does not know")
+	start(s.In, "2.sql", "this version does not contain it")
 	start(with("2.sql", "INSERT INTO notes VALUES ('other')"), "2.sql", "was changed since")
 	with("2.sql", "INSERT INTO notes VALUES ('two')")
 	with("2.down.sql", "DROP TABLE notes;")

@@ -92,7 +92,7 @@ func TestInside(t *testing.T) {
 		t.Errorf("a unit that fails: %v", err)
 	}
 	see(2)
-	if err := m.Prepare(ctx, service("thief", map[string]string{"web.service": "[Service]\nExecStart=/bin/true\n"})); err == nil || !strings.Contains(err.Error(), "web.service is there already") {
+	if err := m.Prepare(ctx, service("thief", map[string]string{"web.service": "[Service]\nExecStart=/bin/true\n"})); err == nil || !strings.Contains(err.Error(), "web.service already exists") {
 		t.Errorf("a unit of another service: %v", err)
 	}
 	for _, in := range []activate.Instance{web, timer, web} {

@@ -101,7 +101,7 @@ func TestRefusesWrongFiles(t *testing.T) {
 		{postgres, tarred("photo.jpg", "x"), "neither an export"},
 		{postgres, tarred("toc.dat", "PGDMP"), "format tar or directory"},
 		{postgres, strings.Replace(custom, "PGDMP\x01", "PGDMP\x02", 1), "this release of Isonomia does not know"},
-		{Target{Type: types.PostgreSQL, Newest: 15}, sample(t, "17.custom"), "takes PostgreSQL 17"},
+		{Target{Type: types.PostgreSQL, Newest: 15}, sample(t, "17.custom"), "requires PostgreSQL 17"},
 		{mariadb, custom, "is for a postgresql-database"},
 		{mariadb, maria[:len(maria)/2], "cut off"},
 		{mariadb, maria + strings.ReplaceAll(maria, "`shop`", "`other`"), "several databases"},

@@ -131,16 +131,16 @@ service "web" {
 	c := modeltest.NewCluster(t, 2)
 	c.Run(model)
 	equal(t, reasons(deployed(t, c)), []string{
-		"db@n2: the service is pinned to n1, n2; its data are on this node; it is placed together with web; no other node suits it",
-		"logs@n1: it is wanted on every node that suits it",
-		"logs@n2: it is wanted on every node that suits it",
-		"web@n2: the service is pinned to n2; it must be beside db, of which it uses dep.db.path; no other node suits it",
+		"db@n2: the service is pinned to n1, n2; the service's data is on this node; the service is placed together with web; no other node suits the service",
+		"logs@n1: the service runs on every node that suits it",
+		"logs@n2: the service runs on every node that suits it",
+		"web@n2: the service is pinned to n2; the service must run on the same node as db, because it uses dep.db.path of that service; no other node suits the service",
 	})
 
 	c.Down("n1")
 	g := deployed(t, c)
 	equal(t, g.Nodes, []api.GraphNode{{Name: "n1", Down: true}, {Name: "n2"}})
-	equal(t, reasons(g)[1], "logs@n1: this node no longer suits it: it is down")
+	equal(t, reasons(g)[1], "logs@n1: this node no longer suits the service: the node is down")
 }
 
 func TestServiceThatLeftTheModel(t *testing.T) {
@@ -149,7 +149,7 @@ func TestServiceThatLeftTheModel(t *testing.T) {
 	c.Run(service("old", ""))
 	c.Deploy(service("new", ""))
 	g := deployed(t, c)
-	equal(t, reasons(g), []string{"new@n1: no other node suits it", "old@n1: it is left from an earlier generation"})
+	equal(t, reasons(g), []string{"new@n1: no other node suits the service", "old@n1: the instance is left over from an earlier deployment"})
 	equal(t, []any{g.Services[1].Type, g.Services[1].Obsolete}, []any{"process", true})
 }
 

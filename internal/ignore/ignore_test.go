@@ -65,9 +65,9 @@ func TestWarningNamesWhatIsStillSent(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "", append([]string{".git/HEAD"}, tree...)...)
 	for text, want := range map[string]string{
-		"":                        "takes .env, .env.local, .git, src/.env to",
-		"/.*":                     "takes src/.env to",
-		"/.*\n!src/*":             "takes src/.env to",
+		"":                        "includes .env, .env.local, .git, src/.env, which",
+		"/.*":                     "includes src/.env, which",
+		"/.*\n!src/*":             "includes src/.env, which",
 		"/.*\nsrc":                "",
 		".git\n!.env\n.env.local": "",
 	} {

@@ -60,7 +60,7 @@ func TestBadSources(t *testing.T) {
 	root := putState(t, full, map[string][]byte{"f": noise(1, 100_000)})
 	for want, bad := range map[string]*holder{
 		"is damaged":       {store: full, spoil: func(b []byte) []byte { b[len(b)-9] ^= 1; return b }},
-		"not asked for":    {store: full, spoil: func(b []byte) []byte { b[9] ^= 1; return b }},
+		"not requested":    {store: full, spoil: func(b []byte) []byte { b[9] ^= 1; return b }},
 		"cut after":        {store: full, spoil: func(b []byte) []byte { return b[:20] }},
 		"not in the store": {store: uploader},
 	} {

@@ -55,13 +55,13 @@ func TestCheckData(t *testing.T) {
 		file, text, refusal string
 	}{
 		{official("postgres", "PG_MAJOR=16"), pg + "data/PG_VERSION", "16\n", ""},
-		{official("postgres", "PG_MAJOR=17"), pg + "data/PG_VERSION", "16\n", "of PostgreSQL 16"},
+		{official("postgres", "PG_MAJOR=17"), pg + "data/PG_VERSION", "16\n", "from PostgreSQL 16"},
 		{official("postgres", ""), pg + "data/PG_VERSION", "16\n", ""},
 		{official("postgres", "PG_MAJOR=17"), "", "", ""},
-		{official("postgres", "PG_MAJOR=18", "-D", pg+"18/docker"), pg + "PG_VERSION", "17\n", "of PostgreSQL 17"},
-		{official("postgres", "PG_MAJOR=19", "-D", pg+"19/docker"), pg + "18/docker/PG_VERSION", "18\n", "of PostgreSQL 18"},
+		{official("postgres", "PG_MAJOR=18", "-D", pg+"18/docker"), pg + "PG_VERSION", "17\n", "from PostgreSQL 17"},
+		{official("postgres", "PG_MAJOR=19", "-D", pg+"19/docker"), pg + "18/docker/PG_VERSION", "18\n", "from PostgreSQL 18"},
 		{official("mariadbd", "MARIADB_VERSION=1:10.11.2+maria"), my + "mysql_upgrade_info", "10.6.1-MariaDB", ""},
-		{official("mariadbd", "MARIADB_VERSION=1:10.11.2+maria"), my + "mariadb_upgrade_info", "11.4.2-MariaDB", "of 11.4"},
+		{official("mariadbd", "MARIADB_VERSION=1:10.11.2+maria"), my + "mariadb_upgrade_info", "11.4.2-MariaDB", "from version 11.4"},
 		{official("mariadbd", "MARIADB_VERSION=11.4.2"), my + "mysql.ibd", "x", "from MySQL"},
 		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql.ibd", "x", ""},
 		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql/global_priv.frm", "x", "from MariaDB"},

@@ -16,7 +16,9 @@ function age({ current, at }) {
 /** @param {Api["DataCopy"]} copy */
 function note({ in_reach, only }) {
   return muted(
-    [!in_reach && "The node with this copy is down.", only && "No other copy has this data."].filter(Boolean).join(" "),
+    [!in_reach && "The node with this copy is down.", only && "No other reachable node or remote is known to have this data."]
+      .filter(Boolean)
+      .join(" "),
   );
 }
 
