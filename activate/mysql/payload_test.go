@@ -87,7 +87,7 @@ func TestCheckArchive(t *testing.T) {
 	for dump, want := range map[string]string{
 		table: "<nil>", begin + end: "<nil>", "-- Server version\t8.4.2\n" + table: "<nil>",
 		"": "no statements", "-- MariaDB dump\n--\n": "no statements", begin + table: "is truncated",
-		"-- Server version\t11.4.2-MariaDB\n" + table: "do not load",
+		"-- Server version\t11.4.2-MariaDB\n" + table: "cannot be loaded",
 	} {
 		dir := t.TempDir()
 		succeed(t, os.WriteFile(filepath.Join(dir, plainFile), []byte(dump), 0o600))
