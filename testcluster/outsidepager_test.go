@@ -21,7 +21,7 @@ const alertTiming = "check=1s group=0 resolve=1s flap=0 heartbeat=1s"
 type pagerPatience struct{ delay, grace time.Duration }
 
 var (
-	usualPatience = pagerPatience{time.Minute, 5 * time.Minute}       // as in docs/guides/ALERTS.md: a healthy site is held to this
+	usualPatience = pagerPatience{time.Minute, 5 * time.Minute}       // as in docs/guides/MONITORING.md: a healthy site is held to this
 	shortPatience = pagerPatience{10 * time.Second, 15 * time.Second} // during faults, so that a round need not take minutes
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-// shellImage makes shell.tar in a directory, as docs/guides/IMAGES.md does.
+// shellImage makes shell.tar in a directory, as docs/models/IMAGES.md does.
 const shellImage = `mkdir files && cp --parents -L /bin/sh $(ldd /bin/sh | grep -o '/lib[^ ]*') files && tar -C files -cf layer.tar . &&
 echo '{"config": {"Entrypoint": ["/bin/sh", "-c"]}}' > config.json && echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json &&
 tar -cf shell.tar config.json manifest.json layer.tar`

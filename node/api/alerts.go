@@ -133,7 +133,7 @@ type Silence struct {
 	By    string    `json:"by"`
 }
 
-// AlertTiming has the times of alerts, in nanoseconds. docs/guides/ALERTS.md explains them.
+// AlertTiming has the times of alerts, in nanoseconds. docs/guides/MONITORING.md explains them.
 type AlertTiming struct {
 	Check     time.Duration `json:"check"`
 	Delay     time.Duration `json:"delay"`

@@ -43,7 +43,7 @@ type RemoteTraffic struct {
 type RemoteRequest struct {
 	Name      string          `json:"name"`
 	URL       string          `json:"url,omitempty"`
-	Login     json.RawMessage `json:"login,omitempty"` // see docs/reference/API.md
+	Login     json.RawMessage `json:"login,omitempty"` // openapi.json describes its fields
 	Keep      *time.Duration  `json:"keep,omitempty"`
 	Lock      *time.Duration  `json:"lock,omitempty"`
 	LimitRate *int64          `json:"limit_rate,omitempty"`

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Problem is one thing that is wrong now. docs/guides/RUNBOOK.md lists the codes.
+// Problem is one thing that is wrong now. docs/appendix/PROBLEMS.md lists the codes.
 type Problem struct {
 	Code     string    `json:"code"`
 	Severity string    `json:"severity"`         // one of the Severity constants

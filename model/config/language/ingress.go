@@ -34,7 +34,7 @@ var requestAttributes = []Attribute{
 var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"hosts", "more host names of this ingress. If the block's label has no dot, the label is only a name, and this list gives all hosts", `["www.example.org"]`, ""},
 	{"nodes", "the nodes that serve this ingress", `["n1", "n2"]`, "all"},
-	{"floating_addresses", "[IP addresses that move](../guides/WAY-IN.md#a-floating-address) to a node which can serve this ingress", `["192.168.1.50"]`, "none"},
+	{"floating_addresses", "[IP addresses that move](../guides/INGRESS.md#a-floating-address) to a node which can serve this ingress", `["192.168.1.50"]`, "none"},
 	{"hairpin", "whether the system's services [reach the ingress's hosts directly at a node](../guides/NETWORK.md#published-hosts), regardless of DNS records", `true`, "`true` behind NAT"},
 	{"tls", "where certificates come from: `\"auto\"` (ACME), `\"local\"` (the local CA) or `\"own\"`. `\"off\"`: plain HTTP", `"local"`, "`\"auto\"`; `\"own\"` with `certificate`"},
 	{"certificate", "with `tls = \"own\"`: the secret that contains the certificate chain, in PEM format", `secret.shop-chain`, ""},

@@ -74,7 +74,7 @@ func checkSilence(s *state.State, req api.SilenceRequest) error {
 	case len(req.Alert) > state.MaxNameLength:
 		return usage("See isonomia alerts.", "%.70q is not the id of an alert", req.Alert)
 	case req.Code != "" && !health.Code(req.Code).Valid():
-		return usage("isonomia alerts shows the codes of the current problems, and docs/guides/RUNBOOK.md lists all codes.", "no problem has the code %.70q", req.Code)
+		return usage("isonomia alerts shows the codes of the current problems, and docs/appendix/PROBLEMS.md lists all codes.", "no problem has the code %.70q", req.Code)
 	case req.System != "" && !s.Systems.Has(req.System):
 		return usage("See isonomia status --all.", "there is no system %.70q", req.System)
 	case req.Service != "" && !hasService(s, req.System, req.Service):
