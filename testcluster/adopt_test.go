@@ -66,11 +66,11 @@ func TestAdoptedDatabase_Long(t *testing.T) {
 			t.Errorf("the database does not have %d marks: %v", want, err)
 		}
 	}
-	if r := n.CLI(ctx, "plan", model(adoptedModel)); !strings.Contains(r.Stdout, "books takes over its database") {
+	if r := n.CLI(ctx, "plan", model(adoptedModel)); !strings.Contains(r.Stdout, "books takes over an existing database") {
 		t.Errorf("the plan does not say so: %s%s", r.Stdout, r.Stderr)
 	}
 	r := n.DeployDir(model(adoptedModel))
-	if r.Code != ExitRolledBack || !strings.Contains(r.Stdout+r.Stderr, "left alone") {
+	if r.Code != ExitRolledBack || !strings.Contains(r.Stdout+r.Stderr, "left unchanged") {
 		t.Fatalf("taken over without a snapshot: exit %d, %s%s", r.Code, r.Stdout, r.Stderr)
 	}
 	marks(0)

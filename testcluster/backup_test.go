@@ -121,7 +121,7 @@ func TestBackupToADirectory(t *testing.T) {
 	data := writeNotes(t, n)
 	says(t, cli(t, n, "backup", "run"), 1, "there is no remote")
 	says(t, cli(t, n, "backup", "remote", "add", "far", "file://"+dataDir+"/far"), 0,
-		"will restart default/notes.", "no data to manage: default/web.", "offsite = false: default/cache", "not seen on n2", "recovery-key")
+		"will restart default/notes.", "no data to manage: default/web.", "offsite = false: default/cache", "not visible on n2", "recovery-key")
 	deployed(t, cli(t, n, "recovery-key", key))
 	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 snapshot")
 
@@ -136,7 +136,7 @@ func TestBackupToADirectory(t *testing.T) {
 	says(t, cli(t, n, "backup", "check"), 0, "checked")
 	says(t, cli(t, n, "backup", "prune"), 0, "0 backups dropped")
 	says(t, cli(t, n, "audit"), 0, "backup/remotes far: done")
-	says(t, cli(t, n, "backup", "remote", "remove", "far", "--yes"), 0, "stay in")
+	says(t, cli(t, n, "backup", "remote", "remove", "far", "--yes"), 0, "remain in")
 	for path, content := range contentsBelow(t, dir) {
 		if strings.Contains(content, "canary-of") {
 			t.Errorf("%s is not encrypted", path)
@@ -196,7 +196,7 @@ func TestBackupThroughFaultsOfTheRemote_Long(t *testing.T) {
 		Await(t, "the repair", smokeTimeout, func() error { return cli(t, n, "backup", "check", "--remote", "far").Failure() })
 		wantNotes(t, n, s3, "file://"+dir, key, data)
 	}
-	awaitOutput(t, n, "remote far: it is whole again", "events")
+	awaitOutput(t, n, "remote far: the stored backups are intact again", "events")
 }
 
 func TestBackupOutlivesItsLeader_Long(t *testing.T) {
@@ -250,7 +250,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 	awaitOutput(t, holder, "isonomia backup remote set s3 --login", "remove", gone.Name, "--yes")
 	gone.PowerOff() // a leader that is too slow to hand over is cut off, and does not end by itself
 	awaitRemoteProblem(t, holder, "remote_login_exposed")
-	awaitOutput(t, holder, "further backups get a new key", "events")
+	awaitOutput(t, holder, "future backups are encrypted with a new key", "events")
 	deployed(t, cliWithEnv(t, holder, s3.Env, "backup", "remote", "set", "s3", "--login"))
 	data = writeNotes(t, holder)
 	deployed(t, cli(t, holder, "backup", "run"))

@@ -45,7 +45,7 @@ func TestWorseReleases_Long(t *testing.T) {
 	deploy := func(release, node, more string) Result {
 		return n.DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(releaseModel, release, more, node), "app/web": releaseProgram}, nil))
 	}
-	says(t, deploy("broken", "n1", quick), ExitDone, "web on n1: it answers GET shop.test/ with 500")
+	says(t, deploy("broken", "n1", quick), ExitDone, "web on n1: the new version answers GET shop.test/ with 500")
 	Await(t, "a problem", smokeTimeout, func() error {
 		askSite(t, c.Node(1), url)
 		return hasProblem(n, "requests_failing")
@@ -60,9 +60,9 @@ func TestWorseReleases_Long(t *testing.T) {
 	})
 
 	// The predecessor is on another node, and has stopped when its successor starts.
-	says(t, deploy("broken", "n2", "exclusive = true"), ExitRolledBack, "with 500 Internal Server Error, and the version before with 200 OK")
+	says(t, deploy("broken", "n2", "exclusive = true"), ExitRolledBack, "with 500 Internal Server Error, but the previous version answered with 200 OK")
 	awaitSite(t, n, url, "I am good")
-	says(t, deploy("deaf", "n1", `health { command = ["true"] }`), ExitRolledBack, "the ingress of shop.test cannot reach it")
+	says(t, deploy("deaf", "n1", `health { command = ["true"] }`), ExitRolledBack, "the ingress of shop.test cannot reach the new instance")
 
 	over := make(chan struct{})
 	visitors := make(chan struct{})
@@ -81,7 +81,7 @@ func TestWorseReleases_Long(t *testing.T) {
 	r := deploy("no-cart", "n1", `update { steady = "8s" }`)
 	close(over)
 	<-visitors
-	says(t, r, ExitRolledBack, "requests have failed, and")
+	says(t, r, ExitRolledBack, "requests have failed, compared with")
 	awaitSite(t, n, url+"/cart", "I am good")
 
 	says(t, deploy("broken", "n1", "update {\nsteady = \"200ms\"\ncompare = false\n}"), ExitDone)

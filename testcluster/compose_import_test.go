@@ -31,18 +31,18 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 	deployed(t, in(leftByDocker))
 
 	says(t, in("isonomia deploy -y"), ExitFailed, "Docker's volume theirs", "--import volume-theirs=PATH")
-	says(t, in("isonomia plan --import volume-theirs=old.tgz"), 0, "in shop_db", "--from-docker", "begins with the imported data")
+	says(t, in("isonomia plan --import volume-theirs=old.tgz"), 0, "in shop_db", "--from-docker", "starts with the imported data")
 	says(t, in("isonomia deploy -y --import volume-theirs=cut.tgz"), ExitFailed, "import cut.tgz")
 	const moveIn = "isonomia deploy -y --from-docker --import volume-theirs=old.tgz"
 	says(t, in("export RUNNING=shop-app-1; "+moveIn), ExitFailed, "Docker runs shop-app-1")
 	says(t, in(moveIn+" 3>>data/orders"), ExitFailed, "./data", "being written")
 	says(t, in(moveIn+" -f compose.yaml -f broken.yaml"), ExitRolledBack, "without .env")
-	says(t, in("echo Friday >> data/orders; "+moveIn), 0, "those that it had are kept as a snapshot")
+	says(t, in("echo Friday >> data/orders; "+moveIn), 0, "its previous data is kept as a snapshot")
 	p.prints("app", "cd /old; busybox ls -A; cat orders /db/table; busybox stat -c %a:%u:%h orders /db/table; busybox stat -c %a:%u:%Y key",
 		"again key orders Monday Friday rows 640:1000:2 644:999:1 600:0:1600000000")
 	p.prints("user", "echo mine >> /seed/file; : > /theirs/new; cat /seed/file /theirs/orders", "s mine Monday")
 
 	says(t, in(moveIn), 0, "Unchanged")
-	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "starts with the data that it has on n1")
+	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "starts with its existing data on n1")
 	p.prints("user", "cat /seed/file", "s mine")
 }

@@ -89,7 +89,7 @@ func TestComposeKeysTakeEffect_Long(t *testing.T) {
 	visitorGets("404")
 	says(t, shop.cli("undeploy", "--yes"), 0, "will no longer find its login service blog")
 	visitorGets("503")
-	if status := front.cli("status").Stdout; !strings.Contains(status, "no single login service") {
+	if status := front.cli("status").Stdout; !strings.Contains(status, "either no login service or several") {
 		t.Errorf("no problem names the login:\n%s", status)
 	}
 }

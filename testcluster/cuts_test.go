@@ -138,7 +138,7 @@ func TestApplicationIsOfOneMoment_Long(t *testing.T) {
 	before = p.countsOn()
 	files := p.awaitCut(time.Now().Add(time.Second), 1)
 	after = p.countsOn()
-	says(t, p.cli("restore", files, "--dry-run"), ExitDone, "volume rows do not go back")
+	says(t, p.cli("restore", files, "--dry-run"), ExitDone, "volume rows is not restored together")
 	deployed(t, p.cli("restore", files, "--together", "--yes"))
 	p.isBackBetween(before, after)
 

@@ -246,7 +246,7 @@ func TestSleepCycles(t *testing.T) {
 	upgraded := c.Node((leader.index + 1) % 3)
 	upgraded.Restart(WithProgram(later))
 	Await(t, "a try to replace the keeper", smokeTimeout, func() error {
-		if log := upgraded.LogTail(1000); !strings.Contains(log, "the keeper runs this release") && !strings.Contains(log, "the keeper is busy") {
+		if log := upgraded.LogTail(1000); !strings.Contains(log, keeperUpgraded) && !strings.Contains(log, "the keeper is busy") {
 			return errors.New("its agent tells of none")
 		}
 		return nil
@@ -554,7 +554,7 @@ func TestStoredWhileAsleep_Long(t *testing.T) {
 		t.Helper()
 		home := c.NodeNamed(asleep(t, c, 1).Instances[0].Node)
 		Await(t, "its node to have no files of it", smokeTimeout, func() error {
-			if s := asleep(t, c, 1); !strings.Contains(s.Instances[0].Reason, "its data are in snapshot") {
+			if s := asleep(t, c, 1); !strings.Contains(s.Instances[0].Reason, "its data is in snapshot") {
 				return errors.New(s.Instances[0].Reason)
 			}
 			if r := home.Exec(t.Context(), "/bin/ls", dataDir+"/state/default/notes"); r.Failure() == nil {

@@ -29,7 +29,7 @@ func TestBeginsAnew_Long(t *testing.T) {
 	n.Launch()
 	Await(t, "the node to wait for a leader", smokeTimeout, func() error {
 		s, err := n.Status()
-		if err == nil && !strings.Contains(s.Warning, "no longer applies the log") {
+		if err == nil && !strings.Contains(s.Warning, "no longer applies the cluster's Raft log") {
 			err = fmt.Errorf("status says %q", s.Warning)
 		}
 		return err
@@ -59,7 +59,7 @@ func TestBeginsAnew_Long(t *testing.T) {
 	if now := countStarts(c); now != starts {
 		t.Errorf("%d services were started again", now-starts)
 	}
-	if r := cli(t, n, "events"); !strings.Contains(r.Stdout, "begins anew") {
+	if r := cli(t, n, "events"); !strings.Contains(r.Stdout, "starts again with the leader's state") {
 		t.Errorf("events: %s", r.Stdout)
 	}
 	// Its vote counts again: the other two in turn may be away.

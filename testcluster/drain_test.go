@@ -41,7 +41,7 @@ func TestDrain(t *testing.T) {
 	w := startWriter(t, c, c.Node(0), "db")
 	w.moreWrites(t, 20)
 	look := cli(t, c.Node(0), "whatif", "drain", on)
-	if deployed(t, look); !strings.Contains(look.Stdout, "its data move with it") {
+	if deployed(t, look); !strings.Contains(look.Stdout, "its data moves with it") {
 		t.Errorf("what would happen: %s", look.Stdout)
 	}
 	deployed(t, cli(t, c.Node(0), "drain", on, "--yes"))

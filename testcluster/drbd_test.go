@@ -42,7 +42,7 @@ func TestMirrorSetUp_Long(t *testing.T) {
 
 	model := t.TempDir()
 	succeeded(t, os.WriteFile(model+"/services.hcl", []byte("service \"db\" {\n type = \"sqlite-database\"\n state { mirror = true }\n}\n"), 0o644))
-	says(t, first.DeployDir(model), 1, "n2: its kernel", "lacks the module drbd")
+	says(t, first.DeployDir(model), 1, "n2: the node's kernel", "lacks the module drbd")
 	awaitFindings(t, second, doctorCommand+"--data "+dataDir, "note mirror")
 
 	succeeded(t, os.Rename(module+".away", module))

@@ -139,7 +139,7 @@ func TestDrillsSurviveKillsAndDamage_Long(t *testing.T) {
 
 	await("too much data for a drill, even once the store has given way", `head -c 44M /dev/urandom > $0/state/default/notes/live/data`)
 	deployed(t, cli(t, n, "backup", "run"))
-	awaitOutput(t, n, "no room for a second copy", "events")
+	awaitOutput(t, n, "not enough disk space for a second copy", "events")
 }
 
 // No service names another in depends_on, and none has a health check. worker exits until web serves, and tunnel needs the internet.
@@ -185,7 +185,7 @@ func TestDrillOfAnApplication_Long(t *testing.T) {
 
 	deployed(t, p.up(fmt.Sprintf(drilledProject, `tunnel: {<<: *program, tmpfs: /data, command: ["[ -z $$ISONOMIA_DRILL ] || busybox nslookup edge.invalid; exec sleep 1d"]}
   cache: {<<: *program, command: ["exec sleep 1d"], x-isonomia: {backups: {offsite: false, freeze: true}}}`)))
-	says(t, cli(t, n, "drill", "volume-uploads", "--fresh"), 0, "of volume rows: passed", "left out cache: the backup has no data", "left out tunnel: it may need edge.invalid")
+	says(t, cli(t, n, "drill", "volume-uploads", "--fresh"), 0, "of volume rows: passed", "left out cache: the backup has no data", "left out tunnel: the service may need edge.invalid")
 	awaitOutput(t, n, "it left out cache, tunnel (", "events")
 	entries, err := n.API().Timeline(t.Context(), "default", "volume-rows")
 	if err != nil || !strings.Contains(fmt.Sprint(entries), "it left out cache, tunnel (") {
@@ -289,5 +289,5 @@ distribution {
 		t.Errorf("%+v", d)
 	}
 	drilled(t, n, api.DrillPassed, "", "box", "--node", "n2")
-	drilled(t, n, api.DrillUntried, "it is a worker", "box", "--node", "n3")
+	drilled(t, n, api.DrillUntried, "the node is a worker", "box", "--node", "n3")
 }

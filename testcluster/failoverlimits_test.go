@@ -115,7 +115,7 @@ func TestFailoverWithoutAFitNode_Long(t *testing.T) {
 	l.deploy(primary)
 	l.verify()
 
-	if r := l.tryDeploy(odd); r.Code == ExitDone || !strings.Contains(r.Stdout+r.Stderr, "it has PostgreSQL 17") {
+	if r := l.tryDeploy(odd); r.Code == ExitDone || !strings.Contains(r.Stdout+r.Stderr, "the node has PostgreSQL 17") {
 		t.Fatalf("a move to another version: exit code %d: %s%s", r.Code, r.Stdout, r.Stderr)
 	}
 	empty := fill(t, full, 4<<20) // the agent can go on, but no further WAL segment fits
@@ -126,7 +126,7 @@ func TestFailoverWithoutAFitNode_Long(t *testing.T) {
 		has := func(code, words string) bool {
 			return slices.ContainsFunc(all.Problems, func(p api.Problem) bool { return p.Code == code && regexp.MustCompile(words).MatchString(p.Message) })
 		}
-		if !has("unprotected", full.Name) || !has("replica_failing", "no room|space|full") {
+		if !has("unprotected", full.Name) || !has("replica_failing", "space|full") {
 			return errors.Join(err, fmt.Errorf("%+v", all.Problems))
 		}
 		t.Logf("%+v", all.Problems)

@@ -55,8 +55,8 @@ func TestTakeOverFallsBack_Long(t *testing.T) {
 	if got := heir.Exec(t.Context(), "/bin/cat", "/tmp/note").Stdout; got != "sound\n" {
 		t.Errorf("it goes on with %q", got)
 	}
-	for command, continues := range map[string]string{"events": "it continues", "history": "its state goes on"} { // the history is as it was stored
-		if said := cli(t, from, command, "--json").Stdout; !strings.Contains(said, "snapshot 2 does not load on "+heir.Name+"; "+continues+" from snapshot 1") {
+	for command, continues := range map[string]string{"events": "the service continues", "history": "its state goes on"} { // the history is as it was stored
+		if said := cli(t, from, command, "--json").Stdout; !strings.Contains(said, "snapshot 2 cannot be loaded on "+heir.Name+"; "+continues+" from snapshot 1") {
 			t.Errorf("%s does not name the copy: %s", command, said)
 		}
 	}
@@ -114,7 +114,7 @@ distribution { pin = { kv = [` + pins + `] } }`}, nil)
 	deployed(t, cli(t, from, "snapshot", "kv"))
 	announced("7.0.15")
 	for _, r := range []Result{from.DeployDir(model(`"n2"`)), cli(t, from, "drain", "n1", "--yes"), cli(t, from, "restore", "kv", "--node", "n2", "--yes")} {
-		if r.Code != 1 || !strings.Contains(r.Stdout+r.Stderr, "do not load on n2, which has redis 7.0.15") {
+		if r.Code != 1 || !strings.Contains(r.Stdout+r.Stderr, "cannot be loaded on n2, which has redis 7.0.15") {
 			t.Errorf("%+v", r)
 		}
 	}

@@ -47,7 +47,7 @@ func TestHostUnreachable_Long(t *testing.T) {
 	says(t, deploy("auto"), 0, "no valid certificate yet for "+certifiedHost, "stay on plain HTTP")
 	awaitSite(t, entry, "http://"+certifiedHost, "I am web.status 200")
 	awaitProblem("warning", busy.Name+" cannot listen on port 80")
-	says(t, cli(t, home, "whatif", "down", entry.Name), 0, "visitors would lose "+certifiedHost)
+	says(t, cli(t, home, "whatif", "down", entry.Name), 0, "clients could no longer reach "+certifiedHost)
 
 	entry.KillAgent()
 	Await(t, "a node that is down and serves", smokeTimeout, func() error {

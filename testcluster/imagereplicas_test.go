@@ -120,7 +120,7 @@ func TestImageGainsAndLosesReplicas_Long(t *testing.T) {
 	says(t, p.with(withReplica, writesAndFails), ExitRolledBack, "wrong")
 	p.adds("c", "a b c")
 
-	says(t, p.with(withReplica, ""), ExitDone, "it gets replicas", "its data go to db")
+	says(t, p.with(withReplica, ""), ExitDone, "the service gets replicas", "its data goes to db")
 	says(t, p.cli("snapshots", "db"), ExitDone, "before it got replicas")
 	first := c.NodeNamed(p.awaitPair(""))
 	p.adds("d", "a b c d")
@@ -169,7 +169,7 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	p.adds("c", "a b c")
 
 	p.convertsThroughACrash("")
-	says(t, p.cli("rollback", "--with-state", "--yes"), ExitFailed, "cannot also go back")
+	says(t, p.cli("rollback", "--with-state", "--yes"), ExitFailed, "cannot be moved back and restored from a snapshot in one step")
 	deployed(t, cli(t, p.node, "gc", "--yes"))
 	p.prints("db", "echo kept > /var/lib/postgresql/data/dump.sql", "")
 	says(t, p.with(line, ""), ExitRolledBack, `"dump.sql" outside the data directory`)

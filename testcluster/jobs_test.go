@@ -52,7 +52,7 @@ service %q {
 	says(t, cli(t, n, "run", "brief", "--", "0", "1000"), ExitFailed, "at its time limit of 2s")
 	says(t, cli(t, n, "run", "reprot"), ExitFailed, `"report"`)
 	deployed(t, cli(t, n, "run", "report", "--no-wait", "--", "0", "1000"))
-	says(t, cli(t, n, "run", "report"), ExitFailed, "runs already")
+	says(t, cli(t, n, "run", "report"), ExitFailed, "is already running")
 
 	report := func(phase string) {
 		t.Helper()
@@ -138,10 +138,10 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 		deployed(t, cli(t, n, "run", "report", "--no-wait"))
 		status(`"active"`)
 		deployed(t, cli(t, n, "snapshot", "report"))
-		says(t, cli(t, n, "restore", "report", "--yes"), ExitFailed, "in the middle of a run")
+		says(t, cli(t, n, "restore", "report", "--yes"), ExitFailed, "is a job that is running now")
 		changed := make(chan Result, 1)
 		go func() { changed <- cli(t, n, change...) }()
-		status("its present run has to end first")
+		status("the job's current run has to finish first")
 		cli(t, n, "exec", "report", "--", "sh", "-c", "touch $STATE_DIRECTORY/go") // it may end together with the job
 		deployed(t, <-changed)
 		c.AwaitSettled(smokeTimeout, 1) // secret set does not wait until the former instance has ended and is saved

@@ -151,7 +151,7 @@ func TestLayersOfImages_Long(t *testing.T) {
 
 	a.registry.Close()
 	deployed(t, cli(t, a.node, "rollback", "--yes"))
-	says(t, a.deploy(web), 0, "Unchanged", "was not looked up")
+	says(t, a.deploy(web), 0, "Unchanged", "could not be checked in its registry")
 	says(t, a.deploy(web+a.service("root", "@"+digest, `run { user = "root" }`)), 0, "may be out of date")
 	says(t, stat("web", "size %s", "/version"), 0, "size 1")
 	says(t, stat("root", "%u %a", "/version", "/data/version", "/tmp"), 0, "1000 755\n1000 755\n0 1777")

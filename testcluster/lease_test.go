@@ -134,7 +134,7 @@ func TestTakeOver(t *testing.T) {
 		t.Errorf("it goes on from %d bytes, not from the %d that were copied", len(got), len(state))
 	}
 	said := slices.ContainsFunc(events(t, from), func(e api.Event) bool {
-		return e.Kind == "take-over" && e.Service == "db" && strings.Contains(e.Message, "are only on "+victim.Name)
+		return e.Kind == "take-over" && e.Service == "db" && strings.Contains(e.Message, "is only on "+victim.Name)
 	})
 	if !said {
 		t.Errorf("no event says what may be lost: %v", events(t, from))

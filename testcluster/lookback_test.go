@@ -25,7 +25,7 @@ func TestDryRunsAndLookingBack_Long(t *testing.T) {
 	deployed(t, cli(t, n, "snapshot", "notes"))
 
 	says(t, cli(t, n, "snapshot", "--dry-run"), 0, "notes stops")
-	says(t, cli(t, n, "restore", "notes", "--dry-run"), 0, "from snapshot 1", "are saved")
+	says(t, cli(t, n, "restore", "notes", "--dry-run"), 0, "from snapshot 1", "current data is saved")
 	says(t, cli(t, n, "restore", "notes@9", "--dry-run"), 1, "is no longer kept")
 	says(t, cli(t, n, "drain", "n2", "--dry-run"), 0, "Drain n2", "notes")
 	says(t, cli(t, n, "restart", "notes", "--dry-run"), 0, "restart", "Nothing was changed")
@@ -34,7 +34,7 @@ func TestDryRunsAndLookingBack_Long(t *testing.T) {
 	says(t, n.DeployDir(model("echo last words; exit 1")), 4)
 	failed := cli(t, n, "history", "2") // so no dry run has made a generation
 	says(t, failed, 0, "rolled back", "1 replaced", "its command changed", "| last words")
-	_, command, _ := strings.Cut(failed.Stdout, "Its log: isonomia ")
+	_, command, _ := strings.Cut(failed.Stdout, "To see the service's log: isonomia ")
 	says(t, cli(t, n, strings.Fields(command+" --tail 20")...), 0, "last words")
 	says(t, cli(t, n, "logs", "notes", "--grep", "^need", "--tail", "1"), 0, "notes@n2 Needle")
 	says(t, cli(t, n, "logs", "notes", "--grep", "("), 2, "missing closing )")

@@ -274,7 +274,7 @@ func (m *monitored) withoutQuorum(t *testing.T) {
 	m.Node(1).PowerOff()
 	m.Node(2).PowerOff()
 	says(t, cli(t, m.n1, "top"), 0, "n2 is not measured", "n3 is not measured")
-	says(t, cli(t, m.n1, "top", "--since", "1h"), 0, "the samples of n2 are missing", "Isonomia")
+	says(t, cli(t, m.n1, "top", "--since", "1h"), 0, "the usage samples of n2 are missing", "Isonomia")
 	Await(t, "metrics without a quorum", smokeTimeout, func() error {
 		metrics, err := bodyAt(t, m.n1.API(), "http://node/metrics")
 		if !strings.Contains(metrics, `code="no_quorum"`) {

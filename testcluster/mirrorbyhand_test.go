@@ -22,7 +22,7 @@ func TestMirrorByHand(t *testing.T) {
 	l := newMirrorLab(t, startUserModePair(t), manualLine, byUpload, bySQLite)
 	l.round("a take-over by hand", func(l *mirrorLab) {
 		l.primary.PowerOff()
-		l.awaitProblem("failover_blocked", "leaves its promotion to you")
+		l.awaitProblem("failover_blocked", "you must promote the replica yourself")
 		Await(t, "the take-over", mirrorTimeout, func() error { // it is refused until the node is fenced
 			return l.project.cli("restore", "--take-over", "--force", "--yes").Failure()
 		})

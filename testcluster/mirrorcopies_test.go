@@ -126,7 +126,7 @@ func TestMirrorThatDoesNotMount(t *testing.T) {
 	if out := l.sh(damaged, repair); !strings.HasSuffix(out, "saved\n") {
 		t.Errorf("the repair of the disk that was set aside: %s", out)
 	}
-	says(t, l.project.cli("gc", "--yes"), ExitDone, "does not mount")
+	says(t, l.project.cli("gc", "--yes"), ExitDone, "cannot be mounted")
 	l.sh(damaged, "! ls "+dataDir+"/damaged/lab/*.img")
 }
 

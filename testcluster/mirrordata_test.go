@@ -96,7 +96,7 @@ func TestMirrorComesAndGoes_Long(t *testing.T) {
 	deployed(t, p.up(notesServer, "mirror: true"))
 	p.note("plain back", "mirrored")
 	primary, _ := p.awaitPair()
-	says(t, p.cli("gc", "--yes"), ExitDone, "are on the mirror now")
+	says(t, p.cli("gc", "--yes"), ExitDone, "is on the mirror now")
 	says(t, cli(t, p.node, "df"), ExitDone, "MIRROR OF", "primary", "copy", "volume files")
 	says(t, p.cli("snapshot", "mirror-disk"), ExitFailed, "app, volume-files")
 
@@ -174,6 +174,6 @@ func TestMirroredDataOutliveTheirDisk_Long(t *testing.T) {
 	p.prints("app", "cat /files/photo", "late")
 
 	p.node = replaceSite(t, p.c, 1).Node(0)
-	says(t, cli(t, p.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"), ExitDone, "its mirror needs two nodes")
+	says(t, cli(t, p.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"), ExitDone, "mirror is ignored, because it needs two nodes")
 	p.note("saved", "recovered")
 }

@@ -125,7 +125,7 @@ func TestOldCopyWithoutRoomStays_Long(t *testing.T) {
 	runHere(t, "sh", "-c", `head -c $1 /dev/urandom > "$0"`, upload, fmt.Sprint(uploadSize))
 	r.takeOverFrom(r.from)
 	pid := pidOn(t, r.to, "db")
-	says(t, r.pin(r.from), ExitRolledBack, "the old copy on "+r.from.Name, "cannot be saved")
+	says(t, r.pin(r.from), ExitRolledBack, "the old copy of the data on "+r.from.Name, "cannot be saved")
 	if pidOn(t, r.to, "db") != pid {
 		t.Error("the service was stopped for a move that could not succeed")
 	}
@@ -142,7 +142,7 @@ func TestGCKeepsCopiesWithoutTheirHolder_Long(t *testing.T) {
 	deployed(t, cli(t, p.home, "undeploy", "--yes"))
 	p.primary.PowerOff()
 	for range 2 {
-		says(t, cli(t, p.home, "gc", "--yes"), ExitDone, "data of postgres on "+p.replica.Name+" are kept: "+p.primary.Name)
+		says(t, cli(t, p.home, "gc", "--yes"), ExitDone, "data of postgres on "+p.replica.Name+" is kept: "+p.primary.Name)
 	}
 	Await(t, "the removal", smokeTimeout, func() error { return cli(t, p.home, "remove", p.primary.Name, "--yes").Failure() })
 	again := carriedModel(t, carrierService("")+carriedClient)

@@ -102,7 +102,7 @@ type struckFault struct {
 	name     string
 	cause    string // the node, subject or code of the alert that names it
 	harmless bool   // visitors and commands must not notice it
-	// culprit makes it a pressure: only if visitors suffer, an alert is due, and it has this in its message.
+	// culprit makes it a pressure: only if visitors suffer, an alert is due, and its message matches this regular expression.
 	culprit string
 }
 

@@ -56,7 +56,7 @@ func (r *outsideRound) leakOn(n *Node) {
 
 // throttle has a worker take what is left. The owner deploys meanwhile.
 func (r *outsideRound) throttle(n *Node) {
-	defer r.note(struckFault{name: "a quarter of a core on " + n.Name, culprit: n.Name + " is short of processor time"})()
+	defer r.note(struckFault{name: "a quarter of a core on " + n.Name, culprit: n.Name + " is short of (CPU|processor) time"})() // releases say "processor"
 	defer r.runWorker(n, "while True: pass")()
 	defer limitProcessor(r.t, n, 0.25)()
 	r.busy.Go(func() { r.deployNext(notesApp) })

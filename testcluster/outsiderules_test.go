@@ -4,8 +4,8 @@ package testcluster
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -227,7 +227,7 @@ func (j outsideJournal) paged(from time.Duration, fits func(pagerAlert) bool) bo
 
 func (f struckFault) namedBy(a pagerAlert) bool {
 	if f.culprit != "" {
-		return strings.Contains(a.Message, f.culprit)
+		return regexp.MustCompile(f.culprit).MatchString(a.Message)
 	}
 	return f.cause == a.Node || f.cause == a.Subject || f.cause == a.Code
 }

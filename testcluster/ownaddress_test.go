@@ -34,7 +34,7 @@ func TestAddressOutlastsTheNetwork_Long(t *testing.T) {
 		ip addr add 10.8.0.2/24 dev tun0; ip addr add 172.17.0.1/16 dev docker0; ip link set tun0 up; ip link set docker0 up; ip route add default dev tun0`)
 	n.Start()
 	Await(t, "an event about the address", smokeTimeout, func() error {
-		if events := cli(t, n, "events").Stdout; !strings.Contains(events, "does not have its address") {
+		if events := cli(t, n, "events").Stdout; !strings.Contains(events, "no longer has the node's address") {
 			return fmt.Errorf("events: %s", events)
 		}
 		return nil

@@ -91,7 +91,7 @@ func TestPackages_Long(t *testing.T) {
 
 	r := home.CLI(t.Context(), "deploy", "--yes", model("second"))
 	deployed(t, r)
-	if !strings.Contains(r.Stdout+r.Stderr, "the package words changed, which it uses") {
+	if !strings.Contains(r.Stdout+r.Stderr, "the package words, which the service uses, changed") {
 		t.Errorf("the plan does not say why web restarts:\n%s", r.Stdout)
 	}
 	settledAnswers(t, c, 2, "second")
@@ -162,7 +162,7 @@ service "web" {
 		}
 	}
 	r := c.Node(0).CLI(t.Context(), "deploy", "--yes", model(`{ "linux/riscv64" = "./web" }`))
-	if r.Code != ExitFailed || !strings.Contains(r.Stderr, "no node has that system: there are linux/amd64 and linux/arm64") {
+	if r.Code != ExitFailed || !strings.Contains(r.Stderr, "no node has that platform: the cluster has linux/amd64 and linux/arm64") {
 		t.Errorf("%d: %s", r.Code, r.Stderr)
 	}
 }

@@ -59,14 +59,14 @@ func TestDroppedTableFromRemote_Long(t *testing.T) {
 	addItem(t, n, 1000)
 	at := timeBefore(t, n, "DROP TABLE item")
 	cliSays(t, n, true, "in the snapshot of postgres", "backup", "run")
-	cliSays(t, n, true, "of its archive, passed", "drill", "db")
+	cliSays(t, n, true, "of its WAL archive, passed", "drill", "db")
 	gap := time.Now().Format(time.RFC3339Nano)
 
 	n = replaceSite(t, c, 1).Node(0)
-	cliSays(t, n, true, "come with those of postgres", "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes")
+	cliSays(t, n, true, "is restored as part of postgres", "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes")
 	awaitChains(t, n, 2)
 	for _, wrong := range []string{"2001-01-01 00:00", gap, "2999-01-01 00:00"} {
-		cliSays(t, n, false, "not in the archive of postgres, which covers 2", "restore", "db", "--at", wrong, "--yes")
+		cliSays(t, n, false, "not in the WAL archive of postgres, which covers 2", "restore", "db", "--at", wrong, "--yes")
 	}
 	if got, err := clientSQL(t, n, "SELECT to_regclass('item') IS NULL"); got != "t" {
 		t.Fatalf("the recovered database has the table: %v", err)
@@ -193,7 +193,7 @@ func TestGapClosesWithThePrimarysReturn_Long(t *testing.T) {
 	primary := c.NodeNamed(where(t, c, "postgres").Node)
 	primary.PowerOff()
 	n = c.Up()[0]
-	statusHas("until "+primary.Name+" is back", true)
+	statusHas("until "+primary.Name+" is online again", true)
 	primary.PowerOn()
 	statusHas("archive_gap", false)
 	whenIdle(t, n, "restore", "postgres", "--at", inTheGap, "--yes")
@@ -248,14 +248,14 @@ func TestArchiveOnAWorker_Long(t *testing.T) {
 	addItem(t, n, 1000)
 	at := timeBefore(t, n, "UPDATE pg_class SET relfilenode = 999999 WHERE relname = 'item'") // a file that is missing
 	cliSays(t, n, true, `"db.damaged"`, "restore", "db", "--at", at, "--yes")
-	cliSays(t, n, false, "The last snapshot that was asked for is postgres@", "restore", "--yes")
+	cliSays(t, n, false, "The last snapshot that was explicitly requested is postgres@", "restore", "--yes")
 	deployed(t, cli(t, n, "gc", "--strays", "--yes"))
 	addItem(t, n, 1001)
 	cliSays(t, n, true, "postgres:5433", "ports")
 
 	deployed(t, cli(t, n, "snapshot"))
 	deployed(t, n.DeployDir(model, "--system", "staging"))
-	cliSays(t, n, true, "The data of db come with those of postgres", "restore", "--system", "staging", "--from-system", "default", "--yes")
+	cliSays(t, n, true, "The data of db is restored as part of the data of postgres", "restore", "--system", "staging", "--from-system", "default", "--yes")
 	cliSays(t, n, true, "DELETE 1002", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
 }
 

@@ -83,7 +83,7 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 	if !strings.Contains(events, "in a failover from "+second.Name) {
 		t.Errorf("no promotion among the events:\n%s", events)
 	}
-	if strings.Count(events, "was cloned") != 1 || !strings.Contains(events, "was rewound") || strings.Contains(events, "by a snapshot") {
+	if strings.Count(events, "was cloned") != 1 || !strings.Contains(events, "was rewound") || strings.Contains(events, "through a snapshot") {
 		t.Errorf("events:\n%s", events)
 	}
 }

@@ -74,7 +74,7 @@ func TestPromote_Long(t *testing.T) {
 	awaitReplica(t, p.c, p.replica)
 
 	serverOn{p.primary, system}.hang()
-	says(t, cli(t, p.home, append(p.awaitHint("primary_failing", "to you"), "--yes")...), ExitDone, "is demoted", "no acknowledged commit is lost")
+	says(t, cli(t, p.home, append(p.awaitHint("primary_failing", "you must promote the replica"), "--yes")...), ExitDone, "is demoted", "no acknowledged commit is lost")
 	p.swap()
 	addItem(t, p.home, 1001)
 	awaitReplica(t, p.c, p.replica)
@@ -91,7 +91,7 @@ func TestPromote_Long(t *testing.T) {
 	if _, err := (serverOn{p.replica, system}).ask("SELECT 1"); err == nil { // after a long partition it is no replica any more, and has stopped
 		says(t, plan, ExitDone, "the newest commit on "+p.replica.Name)
 	}
-	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits", "commits that this copy lacks are lost")
+	says(t, cli(t, p.home, "promote", "postgres", "--yes"), ExitDone, "is on "+p.replica.Name, "may lack the newest commits", "commits that are missing from the promoted replica are lost")
 	p.swap()
 	addItem(t, p.home, 1002)
 	p.deploy("replicas = 0") // so that no clone saves what the former primary has
@@ -132,7 +132,7 @@ func TestLostCommitsAreReported_Long(t *testing.T) {
 func TestStrictPrimaryAwaitsItsReplica_Long(t *testing.T) {
 	p := startServerPair(t, "strict = true")
 	p.crashBoth()
-	says(t, cli(t, p.home, p.awaitHint("primary_failing", "start "+p.replica.Name)...), ExitDone, "waits for no replica")
+	says(t, cli(t, p.home, p.awaitHint("primary_failing", "start "+p.replica.Name)...), ExitDone, "without waiting for any replica")
 	p.replica.Revive()
 	p.swap()
 	addItem(t, p.home, 1002)

@@ -76,7 +76,7 @@ func TestReconstruct_Long(t *testing.T) {
 		t.Fatalf("reconstruct: exit %d, %s%s", r.Code, r.Stdout, r.Stderr)
 	}
 	for _, n := range []*Node{at, c.Node(1)} { // whose operator did not see the end of it
-		if r := cli(t, n, "reconstruct", "--yes"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "the cluster was rebuilt, and goes on") {
+		if r := cli(t, n, "reconstruct", "--yes"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "the cluster was rebuilt, and is running") {
 			t.Errorf("once more, on %s: exit %d, %s%s", n.Name, r.Code, r.Stdout, r.Stderr)
 		}
 	}

@@ -46,7 +46,7 @@ func TestRecover_Long(t *testing.T) {
 		said = r.Stdout + r.Stderr
 		return r.Failure()
 	})
-	if !strings.Contains(said, "3 of 5 voters are not there") {
+	if !strings.Contains(said, "3 of 5 voters do not answer") {
 		t.Errorf("it said: %s", said)
 	}
 	Await(t, "everything active on what is left", smokeTimeout, func() error {

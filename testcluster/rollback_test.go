@@ -61,7 +61,7 @@ func TestRollbackWithState_Long(t *testing.T) {
 	if got := stateOf(t, w); got != before {
 		t.Errorf("the data are %.40q, %d bytes; they were %d bytes", got, len(got), len(before))
 	}
-	if !strings.Contains(plan.Stderr+plan.Stdout, "its data go back to snapshot 1") {
+	if !strings.Contains(plan.Stderr+plan.Stdout, "the service's data is restored from snapshot 1") {
 		t.Errorf("the plan does not say so: %s", plan.Stderr+plan.Stdout)
 	}
 	again := c.Node(0).Deploy(stateful("n2"))

@@ -119,7 +119,7 @@ printf '#!/bin/sh\npkill -KILL -x isonomia; exec sleep 1d' >runc; chmod +x runc
 ! `+binDir+`/hostinit run `+binDir+`/isonomia doctor --data `+etcDir))
 	deployed(t, shell(`cd /usr/local/sbin
 printf '#!/bin/sh\necho out of order >&2; exit 1' >runc; printf '#!/bin/sh\n' >crun; chmod +x runc crun`))
-	doctorSays("no containers can be made: /usr/local/sbin/runc fails: /usr/local/sbin/runc create: exit status 1: out of order; /usr/local/sbin/crun fails")
+	doctorSays("no containers can be created: /usr/local/sbin/runc fails: /usr/local/sbin/runc create: exit status 1: out of order; /usr/local/sbin/crun fails")
 	n.Start(WithWrapper("/bin/sh", "-c", `umask 077; exec "$@"`, "sh"))
 	p := newComposeProject(t, n, "shop")
 	if r := p.up(runtimeServices); r.Code == ExitDone || !strings.Contains(r.Stdout+r.Stderr, "cannot run containers") {
@@ -128,7 +128,7 @@ printf '#!/bin/sh\necho out of order >&2; exit 1' >runc; printf '#!/bin/sh\n' >c
 
 	for _, runtime := range []string{"crun", "runc"} {
 		deployed(t, shell("rm /usr/local/sbin/"+runtime))
-		doctorSays("run with " + runtime)
+		doctorSays("ran successfully with " + runtime)
 		Await(t, "the node to say so", smokeTimeout, func() error { return p.cli("plan", p.dir).Failure() })
 		deployed(t, p.up(strings.ReplaceAll(runtimeServices, "exec ", ": "+runtime+"; exec ")))
 		p.prints("web", `as-app "echo `+runtime+` > /data/page"; cat /data/page`, runtime)

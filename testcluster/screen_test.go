@@ -46,7 +46,7 @@ func TestScreenTellsTheTruth_Long(t *testing.T) {
 	deployed(t, cli(t, c.Node(0), "recovery-key", filepath.Join(t.TempDir(), "kept")))
 	awaitProblems()
 	shows("whatif down n3", "The quorum would hold")
-	shows("whatif down n2 n3", "The quorum would be lost", "it keeps serving")
+	shows("whatif down n2 n3", "The quorum would be lost", "the instance keeps serving")
 	shows("whatif down n1 n2 n3", "If n1, n2 and n3 die: web is down")
 	shows("status --system shop", "If a node dies: no service goes down")
 

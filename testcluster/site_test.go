@@ -137,7 +137,7 @@ func TestRecoverSite_Long(t *testing.T) {
 	deployed(t, cli(t, n, append(fetch, "notes@1", "-o", out+".tar")...))
 	holds(filepath.Join(out, "late"), string(late))
 
-	says(t, recoverSite("--dry-run"), 0, "n1=m1", "m1 (stopped)", "untried", "read-only: vault", "muted: ops")
+	says(t, recoverSite("--dry-run"), 0, "n1=m1", "m1 (stopped)", "untried", "read-only, so this cluster does not write backups to them yet: vault", "muted: ops")
 	says(t, cli(t, n, "recovery-key", "--confirm", key), ExitUsage, "not this cluster's")
 	pack := slices.MaxFunc(slices.Collect(maps.Keys(written)), func(a, b string) int { return cmp.Compare(len(written[a]), len(written[b])) })
 	if err := os.Remove(pack); err != nil {
@@ -186,7 +186,7 @@ func TestRecoveredSiteCannotCommit_Long(t *testing.T) {
 
 	n = replaceSite(t, c, 1).Node(0)
 	for _, flag := range []string{"--dry-run", "--yes"} {
-		cliSays(t, n, false, "default/postgres cannot commit: strict = true", "recover", "--from", siteRemote, "--recovery-key-file", key, flag)
+		cliSays(t, n, false, "default/postgres cannot commit transactions: strict = true", "recover", "--from", siteRemote, "--recovery-key-file", key, flag)
 	}
 	cliSays(t, n, true, ", down, ", "status")
 }

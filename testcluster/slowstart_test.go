@@ -71,14 +71,14 @@ service "git" {
 }`}, map[string]string{"image.tar": filepath.Join(dir, "image.tar")})
 	}
 	const both = "httpd -p 22; httpd -p 3000"
-	says(t, n.DeployDir(version(both)), ExitDone, "it does not listen on port 9229")
+	says(t, n.DeployDir(version(both)), ExitDone, "the container does not listen on port 9229")
 
 	const onlyLogs = "httpd -p 22; while sleep 0.2; do echo waiting >> /data/git.log; done"
-	says(t, n.DeployDir(version(onlyLogs)), ExitRolledBack, "it does not listen on port 3000, as the version before did")
+	says(t, n.DeployDir(version(onlyLogs)), ExitRolledBack, "the container does not listen on port 3000, although the previous version did")
 
 	const migrates = "until test -e /data/enough; do echo row >> /data/rows; sleep 0.2; done; "
 	deployed(t, n.DeployDir(version(migrates+both), "--no-wait"))
-	awaitOutput(t, n, "it is working on its data", "status")
+	awaitOutput(t, n, "the service is working on its data", "status")
 	deployed(t, cli(t, n, "exec", "git", "--", "touch", "/data/enough"))
-	awaitOutput(t, n, "it does not listen on port 9229", "status")
+	awaitOutput(t, n, "the container does not listen on port 9229", "status")
 }

@@ -78,7 +78,7 @@ func TestDatabaseStreamsToARemote_Long(t *testing.T) {
 		return n.Exec(t.Context(), "/bin/sh", "-c", `! ls "$0"/state/default/postgres@postgresql/spool/*`, nodeDir+"/data").Failure()
 	})
 	leaveFree(t, n, 10)
-	says(t, cli(t, n, "snapshot", "db"), 1, "a remote on another disk")
+	says(t, cli(t, n, "snapshot", "db"), 1, "a backup remote on another disk")
 
 	site := &photoSite{t: t, n: n}
 	site.addBucket(n)
@@ -152,7 +152,7 @@ func TestOtherDatabasesOnATightDisk(t *testing.T) {
 	says(t, sum, 0, "my.scan")
 	leaveFree(t, n, 10)
 	says(t, cli(t, n, "snapshot", "lite"), 1, "does not fit", "isonomia df")
-	says(t, cli(t, n, "snapshot", "my"), 1, "a remote on another disk")
+	says(t, cli(t, n, "snapshot", "my"), 1, "a backup remote on another disk")
 
 	(&photoSite{t: t, n: n}).addBucket(n)
 	dump := streamedSnapshot(t, n, "my")

@@ -96,7 +96,7 @@ func (s *photoSite) loseRemoteDuringRestore(through *Node, snapshot string, faul
 
 // waitsForRemote expects the program to be down until the bucket is back.
 func (s *photoSite) waitsForRemote(through *Node) {
-	awaitOutput(s.t, through, "until it can go on", "events")
+	awaitOutput(s.t, through, "until the restore can continue", "events")
 	if s.runs() == nil {
 		s.t.Error("the program runs on half of its data")
 	}
@@ -122,8 +122,8 @@ func TestFilesFillMostOfTheDisk_Long(t *testing.T) {
 	deployed(t, n.DeployDir(photoProgram(t, "1")))
 	first := s.write(mostPhotos)
 	succeeded(t, os.WriteFile(s.path("sparse"), nil, 0o644), os.Truncate(s.path("sparse"), smallDisk))
-	says(t, cli(t, n, "snapshot", "photos"), 1, "a remote on another disk")
-	says(t, n.DeployDir(photoProgram(t, "without room")), 0, "photos gets no snapshot before this update", "more than the disk can spare")
+	says(t, cli(t, n, "snapshot", "photos"), 1, "a backup remote on another disk")
+	says(t, n.DeployDir(photoProgram(t, "without room")), 0, "photos gets no snapshot before this update", "more than is available")
 	s.addBucket(n)
 	deployed(t, cli(t, n, "backup", "run"))
 	says(t, cli(t, n, "check", "--restore"), 0, "1 snapshot verified")
@@ -263,7 +263,7 @@ func TestHistoryGivesWay_Long(t *testing.T) {
 		deployed(t, n.DeployDir(writeModel(t, map[string]string{"app/bundle": string(noiseOf(photos * photoBytes)),
 			"services.hcl": "service \"app\" {\n type = \"package\"\n package = \"app\"\n}"}, nil), "--system", "app"))
 	}
-	says(t, cli(t, n, "events", "--tail", "1000"), 0, "snapshot 1 is now kept on remote far", "the package of generation 1 is deleted")
+	says(t, cli(t, n, "events", "--tail", "1000"), 0, "snapshot 1 is now kept on remote far", "the package of generation 1 was deleted")
 	says(t, cli(t, n, "rollback", "--system", "app", "--to", "1", "--yes"), 1, "app had in generation 1 is on no node", "Deploy that version again")
 	deployed(t, cli(t, n, "rollback", "--system", "app", "--yes"))
 

@@ -132,9 +132,9 @@ func (l *sshLab) refusals() {
 	for _, fault := range []struct{ machine, make, mend, want string }{
 		{"m3", `printf '#!/bin/sh\nexec setarch linux32 /bin/uname "$@"' >/usr/local/bin/uname; chmod +x /usr/local/bin/uname`, "rm /usr/local/bin/uname", "m3: wrong architecture"},
 		{"m3", "mv /run/systemd/system /run/away", "mv /run/away /run/systemd/system", "m3: this machine does not run systemd"},
-		{"m3", "hostname m2", "hostname m3", "m3: m2 is also the name of m2"},
+		{"m3", "hostname m2", "hostname m3", "m3: m2 is also the name of the node on m2"},
 		{"m3", "mount -t tmpfs -o size=2m tmpfs /var/lib", "rmdir /var/lib/.iso* 2>&1 | grep -q 'No such'; umount /var/lib", "No space left"},
-		{"m3", fmt.Sprintf(block, ""), "nft flush ruleset", "m1: it gets no answer over UDP from 10.20.0.3:7878"},
+		{"m3", fmt.Sprintf(block, ""), "nft flush ruleset", "m1: this node gets no answer over UDP from 10.20.0.3:7878"},
 		{"m1", fmt.Sprintf(block, "ip saddr "+ObserverHost), "nft flush ruleset", "this computer gets no answer over UDP from 10.20.0.1:7878"},
 	} {
 		l.on(fault.machine, fault.make)
@@ -145,7 +145,7 @@ func (l *sshLab) refusals() {
 	l.isonomia(3, "node add m1 ssh://m2:23", "no SSH connection", "Connection refused")
 	cut := l.command("node add m1")
 	cut.Env = []string{"CUT=m1"}
-	l.expect(cut, 1, "damaged on its way")()
+	l.expect(cut, 1, "damaged while it was copied")()
 	l.withPasswords("node add --dry-run ann@m1 ann@m2", "wrong", "open sesame", "")
 	l.untouched(l.names...)
 }
@@ -177,14 +177,14 @@ func (l *sshLab) mixedInstallations() {
 	l.isonomia(1, "node add m3", "of another cluster")
 	l.isonomia(1, "node upgrade m3", "of another cluster")
 	l.isonomia(0, "login kim@10.20.0.3 --token-file "+l.dir+"/m3/root/root/token")
-	l.isonomia(2, "node upgrade", "how ssh reaches m3")
+	l.isonomia(2, "node upgrade", "no SSH address is known for m3")
 	l.isonomia(0, "node upgrade root@m3 --from "+l.program("0.2.0-dev"), "m3 is well")
 }
 
 func (l *sshLab) upgrades(first, second string) {
-	l.isonomia(1, "node upgrade", "belongs to a package")
+	l.isonomia(1, "node upgrade", "was installed by the package manager")
 	allow := l.beforeAgent("m3", "isonomia version | grep ^isonomia.0.1")
-	l.isonomia(1, "node upgrade m3 --from "+second, "The node runs 0.1.0-dev as before")
+	l.isonomia(1, "node upgrade m3 --from "+second, "The node runs version 0.1.0-dev, as before")
 	allow()
 	l.members("0.1.0-dev")
 	l.isonomia(0, "node upgrade --from "+second)

@@ -28,7 +28,7 @@ func (l *sshLab) uninstalls() {
 
 	l.isonomia(2, "node uninstall edge", "--yes")
 	l.isonomia(0, "node uninstall edge --delete-data --dry-run", "diary", "Nothing was changed")
-	l.isonomia(0, "node uninstall edge --yes", "Its data stay")
+	l.isonomia(0, "node uninstall edge --yes", "The node's data stays")
 	l.on("m2", nothingRuns)
 	l.on("m2", "test -e /var/lib/isonomia/node.key")
 	l.isonomia(0, "node list", "left")
@@ -96,7 +96,7 @@ func (l *sshLab) packages() {
 	l.isonomia(0, "secret set word --file "+model+"/word")
 	l.isonomia(0, "deploy --yes "+model)
 	l.on("m1", "systemctl stop isonomia")
-	l.isonomia(1, "node uninstall m1 --yes", "do not reach")
+	l.isonomia(1, "node uninstall m1 --yes", "cannot reach from here")
 	l.on("m1", "systemctl disable isonomia; pgrep -x sleep")
 	l.isonomia(0, "node uninstall m1 --yes --delete-data")
 	l.on("m1", "! { pgrep -x sleep; find /run/isonomia-*/ -type f; } | grep .")

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -394,7 +395,8 @@ func TestNoRoomForAState_Long(t *testing.T) {
 	defer cancel()
 	deployed(t, to.Exec(ctx, "/bin/sh", "-c", fmt.Sprintf("free=$(df -k --output=avail %s | tail -1); dd if=/dev/zero of=%s/big bs=1k count=$((free - 8192))", dataDir, dataDir)))
 	r := leader.Deploy(on(to.Name))
-	if r.Code != 4 || !strings.Contains(r.Stdout+r.Stderr, "no room") {
+	isFull := regexp.MustCompile("no room for the state of db|not enough disk space") // as it is stored, or as it is shown
+	if r.Code != 4 || !isFull.MatchString(r.Stdout+r.Stderr) {
 		t.Errorf("exit %d: %s%s", r.Code, r.Stdout, r.Stderr)
 	}
 	s := c.AwaitSettled(smokeTimeout, 2)

@@ -160,7 +160,7 @@ func TestRecordsFollowTheNodes_Long(t *testing.T) {
 		return texts
 	})
 
-	says(t, s.deploy(home), 0, "get the private addresses of n1, n2, n3")
+	says(t, s.deploy(home), 0, "will contain the private addresses of n1, n2, n3")
 	s.awaitProblem(home, "dns_records_foreign", "leads to 192.0.2.9, and the cluster knows no public address")
 	Await(t, "a certificate, by DNS-01", smokeTimeout, func() error {
 		if all, err := home.API().Certificates(t.Context()); err != nil || len(all) != 1 || all[0].State != api.CertificateValid || ca.Orders() != 1 {
@@ -168,14 +168,14 @@ func TestRecordsFollowTheNodes_Long(t *testing.T) {
 		}
 		return nil
 	})
-	says(t, cli(t, home, "ingress", "adopt", steeredHost), ExitFailed, "would lose the visitors")
-	says(t, cli(t, home, "ingress", "adopt", steeredHost, "--yes"), 0, "led to 192.0.2.9")
+	says(t, cli(t, home, "ingress", "adopt", steeredHost), ExitFailed, "would lose the clients")
+	says(t, cli(t, home, "ingress", "adopt", steeredHost, "--yes"), 0, "pointed to 192.0.2.9")
 	s.awaitRecords(knot, ttl, c.Nodes()...)
 
 	s.setKey(home, "d3Jvbmc=")
 	first.PowerOff()
 	s.awaitProblem(home, "node_down", first.Name)
-	s.awaitProblem(home, "dns_update_failing", "has another key")
+	s.awaitProblem(home, "dns_update_failing", "has a different key")
 	s.awaitRecords(knot, ttl, c.Nodes()...)
 	s.setKey(home, dnstest.Key)
 	s.awaitRecords(knot, ttl, home, leaving)
@@ -215,7 +215,7 @@ func TestFloatingAddresses_Long(t *testing.T) {
 	for _, address := range both {
 		says(t, cli(t, home, "addresses", "add", address, "--floating"), 0, address)
 	}
-	s.awaitProblem(home, "floating_address_failing", "02:20:00:00:ff:fe answers for it")
+	s.awaitProblem(home, "floating_address_failing", "02:20:00:00:ff:fe answers for that address")
 	if nodes := s.having(floating4); len(nodes) > 0 {
 		t.Fatalf("%s has taken the router's address", nodes[0].Name)
 	}

@@ -48,7 +48,7 @@ func TestPinKeepsDataOffAWorker_Long(t *testing.T) {
 	awaitReplica(t, c, worker)
 	deployed(t, cli(t, first, "drain", second.Name, "--undo"))
 	awaitReplica(t, c, second)
-	shows("is dropped: the model keeps the server off that worker", "events", "--tail=-1")
+	shows("is dropped: the model does not allow the database server on that worker", "events", "--tail=-1")
 	says(t, cli(t, first, "remove", worker.Name, "--yes"), 0, "default/db", "default/postgres")
 
 	deployed(t, cli(t, first, "remove", second.Name, "--yes"))

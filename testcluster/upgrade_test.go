@@ -44,10 +44,13 @@ func knownPIDs(t *testing.T, c *Cluster, generation uint64) (known map[string]in
 	return known
 }
 
+// keeperUpgraded is what an agent logs when it has replaced its keeper in place.
+const keeperUpgraded = "the keeper process, which supervises services, now runs this release"
+
 func awaitNewKeeper(t *testing.T, n *Node) {
 	t.Helper()
 	Await(t, "the keeper is of the later release", smokeTimeout, func() error {
-		if log := n.LogTail(1000); !strings.Contains(log, "the keeper runs this release now") {
+		if log := n.LogTail(1000); !strings.Contains(log, keeperUpgraded) {
 			return errors.New("its agent does not say so")
 		}
 		return nil

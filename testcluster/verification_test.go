@@ -90,7 +90,7 @@ func TestVerificationOfADatabase_Long(t *testing.T) {
 	says(t, cli(t, n, "check", "--restore"), ExitFailed, "of books cannot be restored", "could not create unique index", "is no backup")
 	awaitOutput(t, n, "snapshot_bad", "status", "--json")
 	says(t, cli(t, n, "snapshots", "books"), 0, "BAD", "could not create unique index")
-	says(t, cli(t, n, "restore", "--yes", "books@2"), 0, "could not be built", "CREATE UNIQUE INDEX k")
+	says(t, cli(t, n, "restore", "--yes", "books@2"), 0, "could not be rebuilt", "CREATE UNIQUE INDEX k")
 	snapshotWithKey("SELECT i")
 
 	snapshotWithKey("SELECT i FROM pg_sleep(1000)")

@@ -25,7 +25,7 @@ func TestClosedNodeGetsNoRecord_Long(t *testing.T) {
 	const firewall = `add table inet wall; add chain inet wall in { type filter hook input priority 0; }; add rule inet wall in iifname != lo tcp dport 80 drop`
 	s.must(closed.Exec(t.Context(), "/usr/sbin/nft", firewall))
 	s.must(s.deploy(home))
-	s.awaitProblem(home, "port_closed", fmt.Sprintf("no connection to %s at %s:80", closed.Name, closed.Address()))
+	s.awaitProblem(home, "port_closed", fmt.Sprintf("cannot connect to %s at %s:80", closed.Name, closed.Address()))
 	s.awaitRecords(knot, ttl, home, other)
 
 	s.must(closed.Exec(t.Context(), "/usr/sbin/nft", "delete table inet wall"))
@@ -59,7 +59,7 @@ func TestNodeIsFoundBehindNAT_Long(t *testing.T) {
 	s.must(n.Exec(t.Context(), "/usr/sbin/nft", fmt.Sprintf(
 		"add table ip cloud; add chain ip cloud out { type nat hook output priority -100; }; add rule ip cloud out ip daddr %s dnat to %s", public, n.Address())))
 	s.must(s.deploy(n))
-	s.awaitProblem(n, "dns_records_foreign", public+", where n1 answers")
+	s.awaitProblem(n, "dns_records_foreign", public+", where node n1 answers")
 	s.must(cli(t, n, "addresses", "add", public, "--on", n.Name))
 	s.awaitProblem(n, "dns_records_foreign", "")
 }
