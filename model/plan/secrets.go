@@ -113,7 +113,8 @@ func (p *Plan) tellPasswords(s *state.State) (warnings []string) {
 			}
 			told[key] = true
 			secret := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: store it with isonomia secret set %s, and write secret.%s in the model",
+			// Clients of all releases find the advice by its words, to replace it for a Compose project.
+			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: better isonomia secret set %s, and secret.%s in the model",
 				name, r.Service, secret, secret))
 		}
 	}

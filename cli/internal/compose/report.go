@@ -116,7 +116,7 @@ func (p *Project) guessPosition(err error, text string) config.Range {
 var (
 	modelPosition = pattern(regexp.QuoteMeta(ModelFile) + `:(\d+)(:\d+)?`)
 	quotedLine    = pattern(`^ *(\d*) \|`)
-	secretAdvice  = pattern(`store it with \w+ secret set [^,]+, and write secret\.\S+ in the model`)
+	secretAdvice  = pattern(`better \w+ secret set [^,]+, and secret\.\S+ in the model`)
 )
 
 // origin returns what a line of the model was made from.
