@@ -44,7 +44,7 @@ func TestUnitSaysWhatItsFirstStartDoes(t *testing.T) {
 	}{
 		{"--print-unit --bootstrap --cert-life 1h", "creates a new cluster", 0, true},
 		{"--print-unit --join h:1 --token " + token, "joins the cluster of h:1", 0, true},
-		{"--print-unit --attribute a={} --join h:1 --token " + token, "no cluster would admit", 0, false},
+		{"--print-unit --attribute a={} --join h:1 --token " + token, "would be refused by any cluster", 0, false},
 		{"--print-unit", "belongs to no cluster", 0, false},
 		{"--print-unit --rejoin", "belongs to no cluster", 0, false},
 		{"--print-unit --join h:1", "needs a token", 0, false},

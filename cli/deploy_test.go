@@ -115,7 +115,7 @@ func TestStaleIsPlannedAgain(t *testing.T) {
 		n := newDeployNode(t, []api.Error{stale, stale, stale}, settledEvents()...)
 		got := invoke(t, n.fakeNode, []string{"rollback", "--yes"})
 		got.want(t, 0)
-		wantContains(t, got.out, "Somebody else deployed meanwhile.")
+		wantContains(t, got.out, "Somebody else deployed in the meantime.")
 		if n.asked("POST /v1/plan") != 4 || len(n.proposals) != 4 {
 			t.Errorf("%d plans, %d proposals", n.asked("POST /v1/plan"), len(n.proposals))
 		}
@@ -286,7 +286,7 @@ func TestBrokenWatchIsTakenUpAgain(t *testing.T) {
 	})
 	got := invoke(t, n.fakeNode, []string{"rollback", "--yes"})
 	got.want(t, 0)
-	wantContains(t, got.out, "broke; trying again", "The node answers again.", "web on n1: active", "Settled")
+	wantContains(t, got.out, "broke; trying again", "The node is responding again.", "web on n1: active", "Settled")
 }
 
 func TestNodeThatStaysAway(t *testing.T) {
@@ -295,7 +295,7 @@ func TestNodeThatStaysAway(t *testing.T) {
 	n.mux.HandleFunc("GET /v1/watch", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	got := invoke(t, n.fakeNode, []string{"rollback", "--yes"})
 	got.want(t, 3)
-	wantContains(t, got.err, "the deployment goes on without it", "isonomia status --node SOCKET")
+	wantContains(t, got.err, "the deployment continues in the cluster", "isonomia status --node SOCKET")
 }
 
 func TestUndeployOfUnknownService(t *testing.T) {

@@ -63,7 +63,7 @@ func TestInitLeavesAComposeFileInCharge(t *testing.T) {
 	if _, isCompose := new(composition).options(dir); !isCompose {
 		t.Error("deploy would not read the Compose file")
 	}
-	wantContains(t, invoke(t, nil, []string{"init", dir, "--no-compose"}).out, "services.hcl", "nothing of docker-compose.yml")
+	wantContains(t, invoke(t, nil, []string{"init", dir, "--no-compose"}).out, "services.hcl", "does not use docker-compose.yml")
 }
 
 func TestInitWritesNothingForWrongFlags(t *testing.T) {

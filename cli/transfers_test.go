@@ -51,5 +51,5 @@ func TestProposalWaitsForANodeThatWasCutOffDuringTheCopy(t *testing.T) {
 	})
 	got := invoke(t, n, []string{"rollback", "--yes"})
 	got.want(t, 0)
-	wantContains(t, got.out, "copying a package to n2: 1 B of 9 B", "waiting until the plan fits")
+	wantContains(t, got.out, "copying a package to n2: 1 B of 9 B", "waiting until the plan is valid")
 }

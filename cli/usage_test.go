@@ -66,7 +66,7 @@ func TestWrongUsage(t *testing.T) {
 		{"depoly", `unknown command "depoly"`, `did you mean "deploy"?`},
 		{"frobnicate", `unknown command "frobnicate"`, "isonomia --help"},
 		{"token lst", `unknown command "lst"`, `did you mean "list"?`},
-		{"token", "token needs one of", "isonomia token --help"},
+		{"token", "token needs a subcommand", "isonomia token --help"},
 		{"help statu", `unknown command "statu"`, `did you mean "status"?`},
 		{"deploy --yess x", "unknown flag: --yess", "did you mean --yes?"},
 		{"status -q", "unknown shorthand flag", "isonomia status --help"},
@@ -122,7 +122,7 @@ func TestErrorsUnderJSON(t *testing.T) {
 	}{
 		{"status --json", n, 3, api.Error{Code: api.CodeNoQuorum, Message: "no leader", Where: "default", Hint: "to see what this node knows itself: isonomia status --stale"}},
 		{"status --json", nil, 3, api.Error{Code: api.CodeUnreachable, Message: "no node listens on /nowhere/api.sock", Where: "/nowhere/api.sock",
-			Hint: "start the agent (isonomia agent), or name another node's socket with --node or $ISONOMIA_NODE"}},
+			Hint: "start the agent (isonomia agent), or specify another node's socket with --node or $ISONOMIA_NODE"}},
 		{"status --jsn --json", nil, 2, api.Error{Code: api.CodeUsage, Message: "unknown flag: --jsn", Hint: "did you mean --json?"}},
 		{"stauts --json", nil, 2, api.Error{Code: api.CodeUsage, Message: `unknown command "stauts" for "isonomia"`, Hint: `did you mean "status"?`}},
 		{"deploy --json --yes /nowhere", n, 1, api.Error{Code: api.CodeInvalidModel, Message: `directory "/nowhere" does not exist`, Where: "/nowhere"}},

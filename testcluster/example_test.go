@@ -18,6 +18,7 @@ dev=$!
 trap 'kill -INT $dev; wait $dev' EXIT
 until grep -q 'Published at' printed; do kill -0 $dev; sleep 0.1; done
 eval "$(grep 'export ISONOMIA_NODE' printed)"
+[ -z "$(isonomia --help 2>&1 >/dev/null)" ] # only a real process shows what libraries write to stderr
 node=$(isonomia ps -p guestbook | grep -ow 'n[1-3]')
 `
 

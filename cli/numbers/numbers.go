@@ -22,7 +22,7 @@ func Command(c people.Console, systemFlag func(*cobra.Command, *string), some co
 	var system string
 	export := &cobra.Command{
 		Use:   "export",
-		Short: "Print the ports and user ids of a system's services, as an ids.nix file",
+		Short: "Print the ports and user ids of services, as an ids.nix file",
 		Long: "Print the ports, user ids and other numbers of a system's services, in the form of Dynamic Disnix's ids.nix. A service with\n" +
 			"several ports has an entry SERVICE.PORT for each. A number that differs on another node has an entry that ends in @NODE.",
 		Example: "  isonomia ids export > ids.nix\n  isonomia ids export --system prod --json",
@@ -50,7 +50,7 @@ func Command(c people.Console, systemFlag func(*cobra.Command, *string), some co
 	}
 	cmd.AddCommand(export, &cobra.Command{
 		Use:   "import FILE...",
-		Short: "Convert Disnix files with ports and ids to ids blocks for an HCL model",
+		Short: "Convert Disnix files with ports and ids to blocks of an HCL model",
 		Long: "Read ids.nix, idresources.nix or ports.nix of Dynamic Disnix, or what isonomia ids export has printed, and print ids blocks.\n" +
 			"With these blocks in the model, each service gets the same numbers as before. The command does not contact a cluster.",
 		Example: "  isonomia ids import idresources.nix ids.nix > shop/ids.hcl",

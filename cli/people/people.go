@@ -91,7 +91,7 @@ func systems(names []string) string {
 func People(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "people",
-		Short:   "List, invite and revoke the users who log in to the cluster remotely",
+		Short:   "List, invite and revoke the users who log in remotely",
 		Example: "  isonomia people list\n  isonomia people invite ann --role deployer > token.txt",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -59,7 +59,7 @@ func createToken(c Console) *cobra.Command {
 
 func listTokens(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the tokens for joining the cluster, without their secret values", Example: "  isonomia token list",
+		Use: "list", Short: "List the tokens for joining the cluster, without their secrets", Example: "  isonomia token list",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -97,7 +97,7 @@ func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) 
 
 func revokeToken(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Revoke a token; nodes that have already joined with it stay in the cluster", Example: "  isonomia token revoke 3f9a1c",
+		Use: "revoke ID", Short: "Revoke a token; nodes that have joined with it stay in the cluster", Example: "  isonomia token revoke 3f9a1c",
 		Args: c.Exact(1), ValidArgsFunction: c.TokenIDs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()

@@ -21,7 +21,7 @@ func RecoveryKey(c Console) *cobra.Command {
 	var confirm, yes bool
 	cmd := &cobra.Command{
 		Use:   "recovery-key FILE",
-		Short: "Create or confirm the recovery key, which decrypts secrets and backups",
+		Short: "Create or confirm the key that decrypts secrets and backups",
 		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key decrypts the cluster's secrets and backups when all managers are lost:\n" +
 			"see isonomia recover. The previous recovery key then decrypts only the backups that already exist.\n\n" +
 			"The first node of a cluster writes a recovery key into its data directory, as recovery.key. To keep that key, move it to a safe place, and run this command on your copy with --confirm.",

@@ -105,9 +105,9 @@ func TestWhatAnImageWithReplicasCannotHave(t *testing.T) {
 	for want, model := range map[string]string{
 		"only one volume":         with(`volume "dumps" { path = "/dumps" }`),
 		"cannot write to /srv":    with(`run { mounts = ["/srv:/srv"] }`),
-		"version of its image":    with("version = 17"),
+		"its image decides the version":    with("version = 17"),
 		"cannot have instances":   with("instances = 2"),
-		"cannot stay at 10.0.0.1": with("isolation = \"container\"\nport \"main\" { publish = [\"10.0.0.1/tcp\"] }"),
+		"cannot stay at the fixed address 10.0.0.1": with("isolation = \"container\"\nport \"main\" { publish = [\"10.0.0.1/tcp\"] }"),
 		"cannot mount its volume": with("") + reader,
 		"cannot have replicas":    strings.Replace(with(""), `"postgresql"`, `"mysql"`, 1),
 	} {

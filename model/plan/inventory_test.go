@@ -65,9 +65,9 @@ func TestBadInventories(t *testing.T) {
 		many = strings.Replace(many, "%d", fmt.Sprint(i), 1)
 	}
 	for text, want := range map[string]string{
-		`{}`:                            "not the JSON expected",
-		`[] []`:                         "something after its end",
-		``:                              "not the JSON expected",
+		`{}`:                            "not JSON of the expected form",
+		`[] []`:                         "more text after the end",
+		``:                              "not JSON of the expected form",
 		`[{"name":"N"}]`:                "cannot be the name of a node",
 		`[{"name":"n1"},{"name":"n1"}]`: "twice",
 		`[{"name":"n1","attributes":{"a b":"c"}}]`:                             "cannot be a property",

@@ -176,7 +176,7 @@ func TestAtAndPastEachLargeLimit_Long(t *testing.T) {
 		{manyUsers + "«" + processWith("s§", anyCommand, "") + "»", 16_384, "16384 processes"},
 		{processWith("a", `command = split("", "«x»")`, ""), 100_000, "arguments; the limit is 100000"},
 		{lengthOf("<<E\n«" + strings.Repeat("x", 49) + "\n»E\n"), 10_000, "its lines times its bytes"},
-		{lengthOf(`template("all")`) + "\n-- all\n«${template(\"t\")}»\n-- t\n" + strings.Repeat("x", 100<<10), 10, "1 MiB with the templates"},
+		{lengthOf(`template("all")`) + "\n-- all\n«${template(\"t\")}»\n-- t\n" + strings.Repeat("x", 100<<10), 10, "1 MiB together with the templates"},
 		{lengthOf(`[«file("t"),»]`) + "\n-- t\n" + strings.Repeat("x", 1<<20), 15, "16 MB"},
 		{"«" + processWith("s§", `command = ["/x", file("t")]`, "") + "»\n-- t\n" + strings.Repeat("<", 120_000), 372, "256 MiB"},
 	})
@@ -193,7 +193,7 @@ func TestSmallModelsThatWouldTakeForever(t *testing.T) {
 		{argument(`[1]["1e99999999"]`), 0, "1000 digits"},
 		{typed("list(number)", `["1e99999999"]`), 0, "1000 digits"},
 		{"locals {\na0 = [1e20]\n«a¶ = [local.a§[0] * local.a§[0]]\n»}", 24, "1000 digits"},
-		{argument(`template("t0")`) + "«\n-- t§\n" + strings.Repeat(`${template("t¶")}`, 20) + "»\n-- t§\nx", 9, "1 MiB with the templates"},
+		{argument(`template("t0")`) + "«\n-- t§\n" + strings.Repeat(`${template("t¶")}`, 20) + "»\n-- t§\nx", 9, "1 MiB together with the templates"},
 	} {
 		wantRefusal(t, generate(x.pattern, x.n), x.refusal)
 	}
@@ -203,7 +203,7 @@ func TestSmallModelsThatWouldTakeForever(t *testing.T) {
 func TestOnlyNewModelsAreRefusedForTheirSteps(t *testing.T) {
 	t.Parallel()
 	text := generate(`locals { a = "«x»" }`+"\n", 64_000) + generate("«"+processWith("s§", `command = ["/x", [`+strings.Repeat("local.a,", 200)+`][0]]`, "")+"»", 60)
-	wantRefusal(t, text, "20000000 steps together")
+	wantRefusal(t, text, "20000000 steps in total")
 	c := modeltest.NewCluster(t, 1)
 	m, diags := plan.ComposeIntent(config.ParseKnown, c.S, state.Intent{System: "default", Source: modeltest.Source(text)})
 	if len(m.Instances) != 60 {

@@ -20,8 +20,8 @@ func TestNixStorePathsInModels(t *testing.T) {
 		process + `package = "/nix/store/web"`: "is not a Nix store path",
 		process + strings.Replace(pkg, "-web", "-web/../../../etc", 1): "is not a Nix store path",
 		process + pkg + `build { command = ["make"] }`:                 "cannot use a Nix store path",
-		process + "image = \"nginx\"\nuses = [\"tools\"]":              "do not see the closure",
-		pkg + `type = "systemd-unit"`:                                  "do not see the closure",
+		process + "image = \"nginx\"\nuses = [\"tools\"]":              "cannot see the path's Nix closure",
+		pkg + `type = "systemd-unit"`:                                  "cannot see the path's Nix closure",
 	} {
 		m, diags := config.ParseKnown(modeltest.Source("service \"tools\" {\ntype = \"package\"\n" + pkg + "}\nservice \"web\" {\n" + body + "\n}\n"))
 		if diags.HasErrors() != (want != "") || want != "" && !strings.Contains(diags.Error(), want) || want == "" && !m.Service("web").Run.Launch.Nix {

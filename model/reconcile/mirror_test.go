@@ -131,7 +131,7 @@ func TestModelsThatCannotBeMirrored(t *testing.T) {
 		"must be managed":       modeltest.Mirrored("mirror = true\nmanaged = false"),
 		"has no mirror":         modeltest.Mirrored("strict = true"),
 		"cannot have a service": mirrored + modeltest.Service(state.MirrorService, ""),
-		"no directory":          "service \"db\" {\n type = \"mysql-database\"\n state { mirror = true }\n}",
+		"in a directory of its own":          "service \"db\" {\n type = \"mysql-database\"\n state { mirror = true }\n}",
 		"there is no module":    `service "disk" { type = "mirror" }`,
 	} {
 		if _, diags := config.Parse(modeltest.Source(text), config.Known{Modules: types.Names()}); !strings.Contains(fmt.Sprint(diags), want) {

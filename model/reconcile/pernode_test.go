@@ -174,10 +174,10 @@ func TestPerNodeAndTimeZoneRefusals(t *testing.T) {
 	for model, want := range map[string]string{
 		siblings(0, 1):                     "256",
 		siblings(257, 1):                   "256",
-		siblings(2, 1, "state {}"):         "its state",
+		siblings(2, 1, "state {}"):         "state belongs to one process",
 		siblings(2, 1, "exclusive = true"): "exclusive",
 		siblings(2, 1, "on_demand {}"):     "on demand",
-		job("per_node = 2"):                "its runs",
+		job("per_node = 2"):                "each run of a job",
 		job(`time_zone = "UTC"`):           "no schedule",
 		zoned("new york"):                  `mean "America/New_York"`,
 		zoned("GMT+2"):                     "IANA",

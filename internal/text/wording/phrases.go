@@ -68,6 +68,7 @@ var phrases = []struct{ stored, shown string }{
 	{"saving its state", "saving its data"},
 	{"restoring its state", "restoring its data"},
 	{"there is no room for the state of %s on %s", "there is not enough disk space for the data of $1 on $2"},
+	{"its data were lost with %s", "its data was lost with node $1"},
 	{"the state of %s is lost", "the data of $1 is lost"},
 	{"its state should be in %s", "the service's data should be in $1"},
 	{"its run was cut off, and it is not known how far it came", "the run was interrupted, and may be incomplete"},

@@ -34,7 +34,7 @@ await test "/proc/$(($(ps -o ppid= -p "$pid")))/exe" -ef /usr/bin/isonomia # the
 [ -L $enabled ]
 grep -q edited /etc/isonomia/agent.hcl
 
-says 'are kept' purge
+says 'is kept' purge
 [[ ! -e /usr/bin/isonomia && ! -L $enabled && $(property MainPID) = 0 && $(service) = "$pid" ]]
 ls /var/lib/isonomia/state/*/notes
 

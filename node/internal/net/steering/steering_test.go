@@ -230,7 +230,7 @@ func TestRecordBehindNAT(t *testing.T) {
 		c.Must(state.RecordArrival{Host: host, Arrival: state.Arrival{Nodes: map[string]string{public: "id-n2"}}})
 	})
 	w.lead()
-	w.awaitProblem("where n2 answers")
+	w.awaitProblem("where node n2 answers")
 	if err := w.AddAddress(t.Context(), api.AddressRequest{Address: public, Node: "n2"}); err != nil {
 		t.Fatal(err)
 	}
