@@ -103,13 +103,13 @@ func TestWhatAnImageWithReplicasCannotHave(t *testing.T) {
 	with := func(more string) string { return postgresImage("db", "replicas = 1\n"+more) }
 	_, reader, _ := strings.Cut(postgresImage("reader", ""), "\n}\n")
 	for want, model := range map[string]string{
-		"only one volume":         with(`volume "dumps" { path = "/dumps" }`),
-		"cannot write to /srv":    with(`run { mounts = ["/srv:/srv"] }`),
-		"its image decides the version":    with("version = 17"),
-		"cannot have instances":   with("instances = 2"),
+		"only one volume":                           with(`volume "dumps" { path = "/dumps" }`),
+		"cannot write to /srv":                      with(`run { mounts = ["/srv:/srv"] }`),
+		"its image decides the version":             with("version = 17"),
+		"cannot have instances":                     with("instances = 2"),
 		"cannot stay at the fixed address 10.0.0.1": with("isolation = \"container\"\nport \"main\" { publish = [\"10.0.0.1/tcp\"] }"),
-		"cannot mount its volume": with("") + reader,
-		"cannot have replicas":    strings.Replace(with(""), `"postgresql"`, `"mysql"`, 1),
+		"cannot mount its volume":                   with("") + reader,
+		"cannot have replicas":                      strings.Replace(with(""), `"postgresql"`, `"mysql"`, 1),
 	} {
 		if _, diags := config.ParseKnown(modeltest.Source(model)); !strings.Contains(fmt.Sprintf("%+v", []config.Diagnostic(diags)), want) {
 			t.Errorf("no %q in %v", want, diags)

@@ -127,12 +127,12 @@ func TestModelsThatCannotBeMirrored(t *testing.T) {
 	t.Parallel()
 	mirrored := modeltest.Mirrored("mirror = true")
 	for want, text := range map[string]string{
-		"has mirror = false":    strings.Replace(mirrored, "state {}", "state { mirror = false }", 1),
-		"must be managed":       modeltest.Mirrored("mirror = true\nmanaged = false"),
-		"has no mirror":         modeltest.Mirrored("strict = true"),
-		"cannot have a service": mirrored + modeltest.Service(state.MirrorService, ""),
-		"in a directory of its own":          "service \"db\" {\n type = \"mysql-database\"\n state { mirror = true }\n}",
-		"there is no module":    `service "disk" { type = "mirror" }`,
+		"has mirror = false":        strings.Replace(mirrored, "state {}", "state { mirror = false }", 1),
+		"must be managed":           modeltest.Mirrored("mirror = true\nmanaged = false"),
+		"has no mirror":             modeltest.Mirrored("strict = true"),
+		"cannot have a service":     mirrored + modeltest.Service(state.MirrorService, ""),
+		"in a directory of its own": "service \"db\" {\n type = \"mysql-database\"\n state { mirror = true }\n}",
+		"there is no module":        `service "disk" { type = "mirror" }`,
 	} {
 		if _, diags := config.Parse(modeltest.Source(text), config.Known{Modules: types.Names()}); !strings.Contains(fmt.Sprint(diags), want) {
 			t.Errorf("want %q: %v", want, diags)
