@@ -221,7 +221,8 @@ func TestSelection(t *testing.T) {
   worker: {image: 'worker:V', environment: {P: $WORKER_PASSWORD}, x-isonomia: {ingress: {host: worker-V.test, port: 80}}}
   debug: {image: 'debug:V', profiles: [debug]}
   only-V: {image: 'only:V'}
-volumes: {data: }`
+  replicated: {image: 'postgres:V', volumes: ['pg:/var/lib/postgresql/data'], x-isonomia: {database: {replicas: 1}}}
+volumes: {data: , pg: }`
 	up := Selection{KeepsOthers: true, KeepsOrphans: true}
 	only := func(services ...string) Selection {
 		s := up
@@ -235,10 +236,11 @@ volumes: {data: }`
 		setsSecret bool
 	}{
 		"deploy":         {Selection{}, nil, []string{"db:new", "web:new", "worker:new", "only-new", "!old"}, true},
-		"up":             {up, nil, []string{"db:new", "worker:new", "only-new", "only-old", "debug:old", "!files-old", "!old.test"}, true},
+		"up":             {up, nil, []string{"db:new", "worker:new", "postgres:new", "only-new", "only-old", "debug:old", "!files-old", "!old.test"}, true},
 		"remove orphans": {Selection{KeepsOthers: true}, nil, []string{"debug:old", "!only-old"}, true},
 		"one":            {only("web"), nil, []string{"db:new", "web:new", "files-new", `"new.test"`, "worker:old", "worker-old.test", "!files-old", `!"old.test"`, "!only-new", "!worker-new"}, false},
-		"a dependency":   {only("db"), nil, []string{"db:new", "web:old", "files-old", `"old.test"`, "!files-new"}, false},
+		"a dependency":   {only("db"), nil, []string{"db:new", "web:old", "postgres:old", "files-old", `"old.test"`, "!files-new"}, false},
+		"with replicas":  {only("replicated"), nil, []string{"postgres:new", "db:old"}, false},
 		"no deps":        {Selection{Services: []string{"web"}, NoDeps: true, KeepsOthers: true}, nil, []string{"db:old", "web:new", "volume-data"}, false},
 		"a profile":      {only("debug"), nil, []string{"debug:new", "web:old"}, false},
 		"after down":     {only("db"), []string{"worker"}, []string{"db:new", "!worker"}, false},

@@ -24,12 +24,13 @@ type Selection struct {
 
 // modelBlock is a service or an ingress of a translated model.
 type modelBlock struct {
-	name        string
-	lines       []string
-	origins     []place  // of each line; nil in the deployed model
-	needs       []string // services of the model
-	isContainer bool
-	isDeployed  bool // it is from the deployed model
+	name    string
+	lines   []string
+	origins []place  // of each line; nil in the deployed model
+	needs   []string // services of the model
+	// isComposeService is false for volumes and files. It is true for a database with replicas, although that is no container.
+	isComposeService bool
+	isDeployed       bool // it is from the deployed model
 }
 
 // modelBlocks is a translated model, in the order of its text.
@@ -52,7 +53,7 @@ func splitModel(text string, origins []place, m *config.Model) (out modelBlocks)
 		if s.IsMirror() { // the parser adds it
 			continue
 		}
-		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isContainer: s.IsContainer()}
+		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isComposeService: s.HasImage()}
 		starts[s.Range.Start.Line-2] = b
 	}
 	isIngress := map[*modelBlock]bool{}
@@ -119,14 +120,14 @@ func (t *translator) applySelection() {
 func inOrder(blocks []*modelBlock) []*modelBlock {
 	rank := map[bool]int{true: 0, false: 1}
 	return slices.SortedFunc(slices.Values(blocks), func(a, b *modelBlock) int {
-		return cmp.Or(rank[a.isContainer]-rank[b.isContainer], strings.Compare(a.name, b.name))
+		return cmp.Or(rank[a.isComposeService]-rank[b.isComposeService], strings.Compare(a.name, b.name))
 	})
 }
 
 // noteUnapplied finds the containers that the files describe otherwise than they will run.
 func (s *selector) noteUnapplied() {
 	for _, b := range s.next.services {
-		if chosen := s.chosen[b.name]; b.isContainer && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
+		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
 			s.unapplied = append(s.unapplied, b.name)
 		}
 	}
@@ -170,14 +171,14 @@ func (s *selector) chooseNamed() {
 			if needed == nil {
 				continue
 			}
-			if stays := needed.isContainer && (s.NoDeps || s.isWithheld(name)) && blockNamed(s.old.services, name) != nil; !stays {
+			if stays := needed.isComposeService && (s.NoDeps || s.isWithheld(name)) && blockNamed(s.old.services, name) != nil; !stays {
 				take(needed)
 			}
 		}
 	}
 	for _, b := range s.next.services {
 		switch {
-		case !b.isContainer || len(s.Services) > 0 && !s.isNamed(b.name):
+		case !b.isComposeService || len(s.Services) > 0 && !s.isNamed(b.name):
 		case s.isWithheld(b.name):
 			s.add(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
 		default:
@@ -206,7 +207,7 @@ func (s *selector) chooseUnchanged() {
 	for _, b := range s.old.services {
 		isScaledToZero := slices.Contains(s.project.withoutReplicas, b.name) && (len(s.Services) == 0 || s.isNamed(b.name))
 		switch {
-		case !b.isContainer || s.chosen[b.name] != nil || isScaledToZero:
+		case !b.isComposeService || s.chosen[b.name] != nil || isScaledToZero:
 		case slices.Contains(inFiles, b.name):
 			s.chosen[b.name] = b
 		case s.KeepsOrphans:
@@ -224,12 +225,12 @@ func (s *selector) chooseIngresses() (chosen []*modelBlock) {
 	leadsTo := func(b *modelBlock, deployed bool) bool {
 		return b != nil && slices.ContainsFunc(b.needs, func(name string) bool {
 			to := s.chosen[name]
-			return to != nil && to.isContainer && to.isDeployed == deployed
+			return to != nil && to.isComposeService && to.isDeployed == deployed
 		})
 	}
 	isLeftOut := func(name string) bool {
 		old := blockNamed(s.old.services, name)
-		return old != nil && old.isContainer && s.chosen[name] == nil
+		return old != nil && old.isComposeService && s.chosen[name] == nil
 	}
 	for _, b := range s.next.ingresses {
 		owner := b.origins[0] // services.NAME, and so on
@@ -290,7 +291,7 @@ func (s *selector) write(blocks []*modelBlock) {
 			if tag := s.project.deployed.Builds[name]; tag != "" {
 				s.builtTags[name] = tag
 			}
-		case b.isContainer:
+		case b.isComposeService:
 			s.Selected = append(s.Selected, name)
 		}
 	}
