@@ -50,7 +50,7 @@ func (m *Mesh) serveConn(ctx context.Context, qc *quic.Conn) {
 		err = m.adopt(l)
 	}
 	if err != nil {
-		m.log.Debug("connection refused", "from", qc.RemoteAddr(), "error", err)
+		m.log.Debug("refused an incoming connection", "from", qc.RemoteAddr(), "error", err)
 		_ = qc.CloseWithError(connBadHello, "")
 	}
 }
@@ -66,7 +66,7 @@ func (m *Mesh) adopt(l *link) error {
 		return context.Canceled
 	}
 	for _, o := range obsolete {
-		m.log.Debug("connection replaced", "node", o.id, "address", o.remote)
+		m.log.Debug("closing a connection to a node, because a new connection replaces it", "node", o.id, "address", o.remote)
 		o.close(connStale, "replaced")
 	}
 	if !isVirtual(l.remote) {

@@ -38,7 +38,7 @@ func (m *Mesh) serveJoin(ctx context.Context, qc *quic.Conn) {
 	stop := context.AfterFunc(qc.Context(), cancel)
 	defer stop()
 	if err := m.answerJoin(ctx, qc, leave); err != nil {
-		m.log.Debug("join failed", "from", qc.RemoteAddr(), "error", err)
+		m.log.Debug("another machine's request to join the cluster failed", "from", qc.RemoteAddr(), "error", err)
 	}
 	_ = qc.CloseWithError(connBye, "")
 }

@@ -135,7 +135,7 @@ func open(ctx context.Context, cfg Config, listen func(string) (net.PacketConn, 
 // prepare checks the configuration and reads the files.
 func prepare(cfg Config) (*Mesh, error) {
 	if cfg.Identity == nil || cfg.Dir == "" || cfg.Trust == nil {
-		return nil, errors.New("identity, directory and trust must be given")
+		return nil, errors.New("the mesh's configuration needs Identity, Dir and Trust")
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -147,7 +147,7 @@ func prepare(cfg Config) (*Mesh, error) {
 	m.gossip, m.rejoin, m.paths = newGossip(m), newRejoin(m), newPaths(m)
 	known, err := loadPeers(cfg.Dir)
 	if err != nil {
-		m.log.Warn("peers file ignored", "error", err)
+		m.log.Warn("cannot read the file with the addresses of the other nodes, so the file is ignored", "error", err)
 	}
 	m.table.restore(known)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -256,12 +256,12 @@ func (m *Mesh) followAddress() {
 	if err != nil || addr == m.gossip.address() {
 		return
 	}
-	m.log.Info("own address changed", "from", m.gossip.address(), "to", addr)
+	m.log.Info("this node's address changed", "from", m.gossip.address(), "to", addr)
 	if err := m.noteAddress(addr); err != nil {
 		m.log.Warn("cannot write the file with this node's address", "error", err)
 	}
 	if err := m.gossip.setAddr(addr); err != nil {
-		m.log.Debug("address not announced", "error", err)
+		m.log.Debug("cannot announce this node's new address to the other nodes", "error", err)
 	}
 	m.drop(connStale, "address changed", func(*link) bool { return true })
 	_ = m.Rejoin()
@@ -316,7 +316,7 @@ func (m *Mesh) Recheck() {
 			err = m.cfg.Trust(l.pub, l.chain)
 		}
 		if err != nil {
-			m.log.Info("connection closed", "node", l.id, "error", err)
+			m.log.Info("closing the connection of a node or user that is no longer trusted", "node", l.id, "error", err)
 			l.close(connUnauthorized, "no longer trusted")
 		}
 	}

@@ -118,7 +118,7 @@ func (m *Mesh) servePassage(ctx context.Context, qc *quic.Conn) {
 	}
 	defer m.passages.remove(p)
 	if err := m.carry(ctx, p); err != nil {
-		m.log.Debug("connection not carried", "from", qc.RemoteAddr(), "error", err)
+		m.log.Debug("cannot forward a user's connection to a manager", "from", qc.RemoteAddr(), "error", err)
 	}
 	_ = qc.CloseWithError(connBye, "")
 }

@@ -257,11 +257,11 @@ func (ps *paths) useLocked(p *peer, old, on path) {
 	case on == old:
 	case on.relay != nil:
 		ps.relays[p] = on.relay
-		ps.m.log.Debug("path changed", "node", p.id, "via", on.relay.id)
+		ps.m.log.Debug("packets for a node are now relayed by another node", "node", p.id, "via", on.relay.id)
 	default:
 		delete(ps.relays, p)
 		ps.m.table.proven(p.id, on.addr)
-		ps.m.log.Debug("path changed", "node", p.id, "address", on.addr)
+		ps.m.log.Debug("packets for a node now go directly to this address", "node", p.id, "address", on.addr)
 	}
 	ps.undivertLocked(p)
 	links := ps.memberLinks()

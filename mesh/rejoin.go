@@ -221,7 +221,7 @@ func (r *rejoin) tryNode(ctx context.Context, id string) {
 		err = r.meet(ctx, id)
 	}
 	if err != nil {
-		r.m.log.Debug("rejoin failed", "node", id, "error", err)
+		r.m.log.Debug("cannot reconnect to a known node", "node", id, "error", err)
 	}
 	t := r.m.table
 	t.mu.Lock()
@@ -245,7 +245,7 @@ func (r *rejoin) tryAddr(ctx context.Context, j *joinAddr) {
 		id = r.m.id.ID
 	}
 	if err != nil {
-		r.m.log.Debug("rejoin failed", "address", j.addr, "error", err)
+		r.m.log.Debug("cannot reconnect to the cluster at this address", "address", j.addr, "error", err)
 	}
 	r.m.table.mu.Lock()
 	defer r.m.table.mu.Unlock()

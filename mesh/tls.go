@@ -89,7 +89,7 @@ func (m *Mesh) serverTLS() *tls.Config {
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			err := m.judge(cs, "")
 			if err != nil {
-				m.log.Debug("handshake refused", "error", err)
+				m.log.Debug("refused the TLS handshake of an incoming connection", "error", err)
 			}
 			return err
 		},

@@ -117,7 +117,7 @@ func (c *comparison) compare(ctx context.Context, s *state.State) bool {
 	}
 	sum, err := c.askSum(ctx, r.Leader, s)
 	if err != nil {
-		c.n.log.Debug("State was not compared", "with", r.Leader, "at", s.Index, "reason", err)
+		c.n.log.Debug("could not compare this node's cluster state with the raft leader's", "with", r.Leader, "at", s.Index, "reason", err)
 		return false
 	}
 	if sum == c.sums.digest(s) {

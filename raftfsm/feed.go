@@ -101,7 +101,7 @@ func (fs *feeds) serve() {
 			defer func() { <-fs.all }()
 			defer c.Close()
 			if err := fs.serveOne(ctx, c); err != nil {
-				fs.n.log.Debug("a feed ended", "reason", err)
+				fs.n.log.Debug("the stream of the raft log to a follower node ended", "reason", err)
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func (f *feed) serve() error {
 		return f.refuse(reasonFull)
 	}
 	defer f.n.feeds.leave(f)
-	f.n.log.Debug("a follower came", "node", f.to.id, "at", f.at)
+	f.n.log.Debug("a follower node connected to receive the raft log", "node", f.to.id, "at", f.at)
 	done := make(chan struct{})
 	go func() { defer close(done); f.readPings() }()
 	err := f.run()

@@ -322,7 +322,7 @@ func (f *following) followServer(id string, insist bool) (carried bool, err erro
 	began := time.Now()
 	c, err := f.dial(id)
 	if err != nil {
-		f.n.log.Debug("no feed", "of", id, "reason", err)
+		f.n.log.Debug("cannot connect to a raft server to receive the raft log", "of", id, "reason", err)
 		return false, err
 	}
 	defer c.Close()
@@ -338,7 +338,7 @@ func (f *following) followServer(id string, insist bool) (carried bool, err erro
 	if leads {
 		f.n.roles.hear("") // it was the leader's feed
 	}
-	f.n.log.Debug("a feed ended", "of", id, "carried", !s.first, "reason", err)
+	f.n.log.Debug("the stream of the raft log from a raft server ended", "of", id, "carried", !s.first, "reason", err)
 	return !s.first, err
 }
 

@@ -95,7 +95,7 @@ func (s shaper) servers() []voting.ServerInfo {
 func (s shaper) carryOut(ctx context.Context, acts []voting.Action) error {
 	prev := s.n.machine.configIndex.Load()
 	for _, a := range acts {
-		s.n.log.Info("change raft servers", "act", a.Act, "server", a.ID, "why", a.Why)
+		s.n.log.Info("changing the set of raft servers or their roles", "act", a.Act, "server", a.ID, "why", a.Why)
 		if a.Act == voting.ActTransfer {
 			return s.n.handover.to(ctx, a.ID)
 		}

@@ -227,7 +227,7 @@ func (s *Store) delta(want Want, whole []byte) ([]byte, error) {
 }
 
 // errBase means that the bases of a delta are no longer in the store.
-var errBase = errors.New("base of a delta")
+var errBase = errors.New("cannot read the object that a delta is based on")
 
 // putDelta decodes a delta and stores the object. It returns a *CorruptError if the result does not match id, and
 // errBase if a base is unreadable here.

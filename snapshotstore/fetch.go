@@ -365,7 +365,7 @@ func (f *fetch) judge(r fetchResult) {
 // verdict returns an error if objects are still wanted. It is called when no source is left to ask.
 func (f *fetch) verdict() error {
 	for id := range f.wanted {
-		none := fmt.Errorf("no source left for %d objects: %w", len(f.wanted), &MissingError{id})
+		none := fmt.Errorf("no remaining source can supply %d objects: %w", len(f.wanted), &MissingError{id})
 		return errors.Join(append(f.dropped, none)...)
 	}
 	return nil

@@ -197,7 +197,7 @@ func (c *Client) Memory(ctx context.Context, id string) (int64, error) {
 func (c *Client) Usage(ctx context.Context, host string, port int) (AddressUsage, error) {
 	r, err := c.call(ctx, request{Op: opUsage, Address: &Address{Host: host, Port: port}})
 	if err == nil && r.Usage == nil {
-		err = errors.New("the reply of the keeper process does not report the use of an address")
+		err = errors.New("the reply of the keeper process has no usage figures for the service's address")
 	}
 	if err != nil {
 		return AddressUsage{}, err

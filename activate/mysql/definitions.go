@@ -90,7 +90,7 @@ func (d *definitions) finish(q *session, tables []string) {
 	}
 	for _, v := range d.Views {
 		if d.definers = append(d.definers, v.Definer); v.Broken {
-			d.left = append(d.left, fmt.Sprintf("what view %q refers to (the view is broken)", v.Name))
+			d.left = append(d.left, fmt.Sprintf("the objects that view %q refers to (the view is broken)", v.Name))
 			continue
 		}
 		for _, o := range v.outside() {

@@ -50,7 +50,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	}
 	live, err := m.IsActive(in)
 	if err != nil || !c.whole() || final && live {
-		return nil, errors.Join(err, errors.New("the database is missing, incomplete, or not stopped"))
+		return nil, errors.Join(err, errors.New("the database is missing or incomplete, or its service has not been stopped"))
 	}
 	at, facts, err := c.saveRows(ctx, large)
 	if err != nil {

@@ -179,7 +179,7 @@ func (b blueprint) lack(err error, database string, p activate.Payload) string {
 	}
 	tables, _ := os.ReadFile(filepath.Join(p.Dir, tablesFile)) // an imported dump has no such file
 	if option := outsideTable.FindSubmatch(tables); option != nil && cannotMake.MatchString(failed.Stderr) {
-		return fmt.Sprintf("what tables with %s need", option[1])
+		return fmt.Sprintf("support for tables with %s", option[1])
 	}
 	return ""
 }

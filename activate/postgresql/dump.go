@@ -51,7 +51,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 	}
 	name := c.state()
 	if name == "" || final && c.has("") {
-		return activate.Payload{}, fmt.Errorf("dump database %q: the database is absent, or not stopped", c.name)
+		return activate.Payload{}, fmt.Errorf("dump database %q: the database does not exist, or its service has not been stopped", c.name)
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {

@@ -38,7 +38,7 @@ func (m *Module) claimStopped(ctx context.Context, in activate.Instance) (compon
 	if active, err := m.IsActive(in); err != nil {
 		return c, err
 	} else if active || !in.ManagedServer {
-		return c, fmt.Errorf("load database %q: the database is live, and must be stopped first", c.name)
+		return c, fmt.Errorf("load database %q: the database is in use, and its service must be stopped first", c.name)
 	}
 	if err := c.close(ctx, in.Spec.StopGrace()); err != nil {
 		return c, fmt.Errorf("stop database %q: %w", c.name, err)

@@ -254,7 +254,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 		if c.has("") {
-			return &activate.NotGarbageError{Service: in.Service, Reason: "the service's database is live (not stopped)"}
+			return &activate.NotGarbageError{Service: in.Service, Reason: "the service's database is still in use"}
 		}
 		// The state is dropped last, so that the next Delete finishes an interrupted one.
 		if err := errors.Join(c.discard(ctx, c.name+loading), c.dropDamaged(ctx), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {

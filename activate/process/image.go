@@ -125,7 +125,7 @@ func find(in activate.Instance, argv, env []string) ([]string, error) {
 // resolveIn finds a program among the files of the instance's image, and returns its path there.
 func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 	if len(argv) == 0 || argv[0] == "" {
-		return nil, &activate.CommandError{Where: "the image", Reason: "empty: the image has no entry point and no command; write run { command = [...] }"}
+		return nil, &activate.CommandError{Where: "the image", Reason: "nothing to run (write run { command = [...] }): there is no entry point and no command"}
 	}
 	root, err := filesOf(in)
 	if err != nil {

@@ -107,7 +107,7 @@ func (j *Job) Start(ctx context.Context, in activate.Instance) error {
 	case len(attempts) > 0:
 		return j.await(ctx, in, attempts[len(attempts)-1])
 	case begun.Instance == in.ID:
-		return errors.New("the job was cut off before it finished, and it is not known how much of its work was done; a new deployment runs the job again")
+		return errors.New("the job was interrupted before it finished, and it is not known how much of its work was done; a new deployment runs the job again")
 	}
 	if err := j.write(in, false); err != nil {
 		return err

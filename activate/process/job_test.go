@@ -73,7 +73,7 @@ func TestJobThatFails(t *testing.T) {
 	if err := j.Stop(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
-	if err := j.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), "cut off") || r.runs() != 1 {
+	if err := j.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), "was interrupted") || r.runs() != 1 {
 		t.Errorf("after %d runs: %v", r.runs(), err)
 	}
 	j, in = r.job("exec sleep 1000")
@@ -82,7 +82,7 @@ func TestJobThatFails(t *testing.T) {
 		t.Errorf("one that does not end: %v", err)
 	}
 	in.ID, in.Spec.Command = "row/wrong", []string{"/bin/no-such-program"}
-	if err := j.Start(t.Context(), in); err == nil || strings.Contains(err.Error(), "cut off") {
+	if err := j.Start(t.Context(), in); err == nil || strings.Contains(err.Error(), "was interrupted") {
 		t.Errorf("one that cannot run: %v", err)
 	}
 }

@@ -80,7 +80,7 @@ func (p Place) LeftByProcess() (bool, error) {
 func (p Place) Make(fill func(dir string) error) error {
 	if _, live, err := p.Find(); err != nil || live {
 		if live {
-			err = errors.New("replace the service's data: the data is live, and the service must be stopped first")
+			err = errors.New("replace the service's data: the data is in use, and the service must be stopped first")
 		}
 		return err
 	}
@@ -181,7 +181,7 @@ func (p Place) Delete() error {
 		return err
 	}
 	if live {
-		return fmt.Errorf("delete the service's data at %q: the data is live, and the service must be stopped first", p)
+		return fmt.Errorf("delete the service's data at %q: the data is in use, and the service must be stopped first", p)
 	}
 	if err := Remove(p.fresh()); err != nil {
 		return err

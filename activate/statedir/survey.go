@@ -105,7 +105,7 @@ func (s *Survey) note(path, mark string) {
 func (s *Survey) AddMarks(facts map[string]string) (left []string) {
 	maps.Copy(facts, s.marks)
 	if s.omitted > 0 {
-		left = append(left, fmt.Sprintf("the marks and capabilities of %d files", s.omitted))
+		left = append(left, fmt.Sprintf("the append-only or immutable flags and the capabilities of %d files", s.omitted))
 	}
 	return left
 }

@@ -163,7 +163,7 @@ func (j *judge) cluster(c Cluster) {
 	switch {
 	case c.Err != nil:
 	case c.QueryErr != nil:
-		j.addf(CodeCluster, Warning, "the node does not list the cluster's problems: %v", c.QueryErr).advise("The cluster's problems were not checked.", "isonomia status --stale")
+		j.addf(CodeCluster, Warning, "cannot get the list of the cluster's problems from the node: %v", c.QueryErr).advise("The cluster's problems were not checked.", "isonomia status --stale")
 	case len(c.Overview.Problems) == 0:
 		j.addf(CodeCluster, OK, "the cluster has no problems")
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-var errUnasked = errors.New("the archive contains this entry, which is not part of what was asked for")
+var errUnasked = errors.New("the archive contains this entry, which is outside the path that was requested")
 
 // Unpack reads an archive with one file or tree of a name; for Contents, with any. As with cp -r, that goes into the destination
 // if this is a directory, and else becomes it. Each file appears whole or not at all, without its set-id bits.

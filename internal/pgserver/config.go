@@ -120,7 +120,7 @@ func (s Server) settings(role Settings) (Settings, error) {
 		case !settingName.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
 			return nil, fmt.Errorf("setting %q: the name or the value is not valid for PostgreSQL", written)
 		case name == "max_slot_wal_keep_size" && strings.Contains(value, "-"):
-			return nil, fmt.Errorf("setting %s: without a limit, a dead replica would fill the disk", name)
+			return nil, fmt.Errorf("setting %s: without a limit, the WAL that is kept for an offline replica would fill the disk", name)
 		case strengthens(name, strings.ToLower(value), owned[name]):
 			owned[name] = value
 		default:

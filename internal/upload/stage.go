@@ -140,7 +140,7 @@ func (s *Stage) Add(name string, content io.Reader) (int64, error) {
 // Symlink creates a symlink.
 func (s *Stage) Symlink(target, name string) error {
 	if !tree.GoodTarget(target) {
-		return fmt.Errorf("%w of a symlink's target", tree.ErrBadName)
+		return fmt.Errorf("the target of a symlink: %w", tree.ErrBadName)
 	}
 	return s.create(name, &node{mode: fs.ModeSymlink, target: strings.Clone(target)})
 }

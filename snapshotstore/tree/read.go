@@ -46,9 +46,9 @@ func (r *Reader) Unbounded(c Child) (*Object, error) {
 	}
 	switch {
 	case !c.fits(o):
-		return nil, &Error{c.ID, "its kind does not match the reference to it"}
+		return nil, &Error{c.ID, "the object is not of the kind that its parent object records"}
 	case !c.root && o.Totals != c.Totals:
-		return nil, &Error{c.ID, "its totals do not match the reference to it"}
+		return nil, &Error{c.ID, "the object's totals differ from the totals that its parent object records"}
 	case c.level != anyLevel && o.Totals == Totals{} && !c.only: // older releases gave one in 256 empty directories a single empty part
 		return nil, &Error{c.ID, "an empty part"}
 	}

@@ -117,7 +117,7 @@ func (p *probe) readBack(ctx context.Context) error {
 		return fmt.Errorf("%s was written, but the remote does not list it", p.name)
 	}
 	if listed[0].Size != probeSize {
-		return fmt.Errorf("the remote changes data: %d bytes were written, but the remote lists a size of %d", probeSize, listed[0].Size)
+		return fmt.Errorf("the backup remote changes data: %d bytes were written, but the remote lists a size of %d", probeSize, listed[0].Size)
 	}
 	for _, r := range []struct{ offset, length int64 }{{0, 2 * probeSize}, {probeSize / 2, 100}} {
 		got, err := p.Get(ctx, p.name, r.offset, r.length)
@@ -125,7 +125,7 @@ func (p *probe) readBack(ctx context.Context) error {
 			return err
 		}
 		if !bytes.Equal(got, p.data[r.offset:min(r.offset+r.length, probeSize)]) {
-			return fmt.Errorf("the remote changes data: what was read from offset %d differs from what was written", r.offset)
+			return fmt.Errorf("the backup remote changes data: what was read from offset %d differs from what was written", r.offset)
 		}
 	}
 	return nil

@@ -176,7 +176,7 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 	p.result.Broken, _ = splitBroken(p.broken)
 	if len(p.result.Broken) == len(kept) && len(p.drop) > 0 {
 		p.r.markSuspects(ctx, p.view.listed)
-		return errors.New("no complete backup would remain; make a new backup first")
+		return errors.New("no complete backup would remain after pruning; make a new backup first")
 	}
 	return nil
 }

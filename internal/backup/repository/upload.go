@@ -257,7 +257,7 @@ func (u *Upload) settle(ctx context.Context, roots []scopedRoot) error {
 				continue
 			}
 			if settled = false; try == settleTries {
-				return fmt.Errorf("the remote does not keep what is written: %s is missing, changed or marked for deletion", p.name())
+				return fmt.Errorf("the backup remote does not keep uploaded objects: %s is missing, changed or marked for deletion", p.name())
 			}
 			again, err := t.upload(ctx)
 			if err != nil {

@@ -164,5 +164,5 @@ func (r *Repository) readAll(ctx context.Context, scope Scope, refs []reference,
 }
 
 func errValue(id tree.ID) error {
-	return fmt.Errorf("object %s: %w: it is not part of a value", id, ErrDamaged)
+	return fmt.Errorf("object %s: %w: it is not a valid chunk or list of chunks", id, ErrDamaged)
 }

@@ -130,7 +130,7 @@ func (assumed) HasData(state.Bind, string, []string) bool { return true }
 // Describe says what would happen to a service, and how its model can avoid that.
 func (o Orphan) Describe(service string) (problem, wayOut string) {
 	v := o.Volume
-	problem = fmt.Sprintf("%s has data in its volume at %s, which it would no longer see", service, v.At)
+	problem = fmt.Sprintf("%s has data in its volume at %s, which the service would no longer see", service, v.At)
 	wayOut = fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At)
 	if v.Shared != "" {
 		wayOut = fmt.Sprintf("let %s mount the volume %s", service, v.Shared)
@@ -144,5 +144,5 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 	if o.Cover != "" {
 		return fmt.Sprintf("%s has data at %s, which a new volume or mount there would hide", service, o.Cover), wayOut + ", and mount nothing at " + o.Cover
 	}
-	return problem, wayOut + " (at another path, if the program now looks elsewhere)"
+	return problem, wayOut + " (change the path if the program now expects its data elsewhere)"
 }
