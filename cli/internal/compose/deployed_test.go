@@ -241,6 +241,7 @@ volumes: {data: , pg: }`
 		"one":            {only("web"), nil, []string{"db:new", "web:new", "files-new", `"new.test"`, "worker:old", "worker-old.test", "!files-old", `!"old.test"`, "!only-new", "!worker-new"}, false},
 		"a dependency":   {only("db"), nil, []string{"db:new", "web:old", "postgres:old", "files-old", `"old.test"`, "!files-new"}, false},
 		"with replicas":  {only("replicated"), nil, []string{"postgres:new", "db:old"}, false},
+		"after its down": {only("replicated"), []string{"replicated", "db", "web", "volume-data"}, []string{"postgres:new", `service "volume-pg"`, "!volume-data"}, false},
 		"no deps":        {Selection{Services: []string{"web"}, NoDeps: true, KeepsOthers: true}, nil, []string{"db:old", "web:new", "volume-data"}, false},
 		"a profile":      {only("debug"), nil, []string{"debug:new", "web:old"}, false},
 		"after down":     {only("db"), []string{"worker"}, []string{"db:new", "!worker"}, false},

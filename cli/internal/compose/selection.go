@@ -48,6 +48,7 @@ func blockNamed(all []*modelBlock, name string) *modelBlock {
 
 // splitModel splits a model at the empty line that translator.block writes before each service and ingress.
 func splitModel(text string, origins []place, m *config.Model) (out modelBlocks) {
+	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 	starts := map[int]*modelBlock{} // by the line before the header, counted from 0
 	for _, s := range m.Services {
 		if s.IsMirror() { // the parser adds it
@@ -55,6 +56,10 @@ func splitModel(text string, origins []place, m *config.Model) (out modelBlocks)
 		}
 		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isComposeService: s.HasImage()}
 		starts[s.Range.Start.Line-2] = b
+		if volume := s.DataVolume(); s.IsImageServer() && volume != "" { // the parser has merged the volume into the server
+			b.needs = append(b.needs, volume)
+			starts[slices.Index(lines, "service "+strconv.Quote(volume)+" {")-1] = &modelBlock{name: volume}
+		}
 	}
 	isIngress := map[*modelBlock]bool{}
 	for _, in := range m.Ingresses {
@@ -65,7 +70,7 @@ func splitModel(text string, origins []place, m *config.Model) (out modelBlocks)
 		starts[in.Range.Start.Line-2], isIngress[b] = b, true
 	}
 	current := &out.head
-	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
+	for i, line := range lines {
 		if b := starts[i]; isIngress[b] {
 			current, out.ingresses = b, append(out.ingresses, b)
 		} else if b != nil {
