@@ -39,7 +39,7 @@ func (p *parser) provides(d *serviceDecl, b block) {
 		}
 	}
 	if m.Any {
-		p.rep.fail(b.name.at, "Put the settings into each service of this type instead.", "services of type %q have no container in common", x.typ.text)
+		p.rep.fail(b.name.at, "Put the settings into each service of this type instead.", "provides_container cannot be used for type %q, whose services share no server", x.typ.text)
 	}
 	d.provided = append(d.provided, x)
 }

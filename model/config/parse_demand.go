@@ -81,11 +81,11 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap"), c.has("time_zone")); {
 	case a == nil || d.badType:
 	case a.name == "overlap", a.name == "time_zone" && d.OnDemand == nil:
-		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove this attribute.`, "service %q has %s and no schedule", d.Name, a.name)
+		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove this attribute.`, "service %q has the attribute %s, but no schedule", d.Name, a.name)
 	case !types.Runs(d.Type):
 		r.rep.fail(a.nameAt, `Remove this attribute. To schedule snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
-		r.rep.fail(a.nameAt, "Remove the on_demand block, or move this attribute into that block.", "service %q has %s beside an on_demand block", d.Name, a.name)
+		r.rep.fail(a.nameAt, "Remove the on_demand block, or move this attribute into that block.", "service %q has both the attribute %s and an on_demand block", d.Name, a.name)
 	case d.All || d.Instances > 1:
 		r.rep.fail(d.instancesAt, "Remove instances.", "service %q has %s and more than one instance, but each scheduled run happens on only one node", d.Name, a.name)
 	case len(d.before) > 0:

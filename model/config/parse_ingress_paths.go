@@ -165,7 +165,7 @@ func (p *parser) destination(c content, out *state.IngressPath) {
 			out.Backends = []state.IngressBackend{{Service: name, Port: p.backendPort(located{name, c.has("service").expr.Range()}, c.has("port")), Weight: 1}}
 		}
 	case c.has("port") != nil:
-		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "port needs service or weights in the same block")
+		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "the attribute port needs the attribute service or weights in the same block")
 	}
 }
 

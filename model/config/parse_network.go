@@ -177,7 +177,7 @@ func (p *parser) publication(d *serviceDecl, port *Port, a *attribute) {
 	}
 	switch {
 	case len(items) == 0:
-		p.rep.fail(a.nameAt, `To close the port to outside clients, write expose = "cluster" instead.`, "publish names no protocol")
+		p.rep.fail(a.nameAt, `To close the port to outside clients, write expose = "cluster" instead.`, "the attribute publish lists no protocol")
 	case port.Assign == state.PortShared:
 		p.rep.fail(a.nameAt, "Remove publish, or set assign to a port number.", "port %q is shared, so all nodes accept connections for it, and it cannot have publish", port.Name)
 	}

@@ -51,13 +51,13 @@ func whyOnePerNode(d *serviceDecl) (why, hint string) {
 	case d.Type != types.Process:
 		return "the service is neither a process nor an image", remove
 	case d.State != nil:
-		return "the service's state belongs to one process", "Keep the data in a database, or remove per_node."
+		return "the service's state belongs to one process, and cannot be shared by several instances", "Keep the data in a database, or remove per_node."
 	case d.Exclusive != nil && *d.Exclusive:
 		return "the service is exclusive, so only one instance may run", "Remove either exclusive or per_node."
 	case d.OnDemand != nil:
 		return "the service runs on demand, and a connection wakes only one instance", remove
 	case len(d.provided) > 0:
-		return "the service provides a container for other services, which must all be in one process", remove
+		return "the service provides a container for other services (as a database server does), so it must be a single process", remove
 	case slices.ContainsFunc(d.Ports, func(p *Port) bool { return p.Bound }):
 		return "the service binds its port itself, which only one process can do", "Remove listen, and pass the port number to the program with self.port.NAME."
 	case slices.ContainsFunc(d.IDs, func(resource string) bool { return resource != "uids" }):

@@ -38,7 +38,7 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 		p.Changes = append(p.Changes, change)
 		for _, on := range r.DependsOn {
 			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && endsWithoutQuorum(s, d) != "" {
-				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without %s on %s", r.Label(), s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
+				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without its dependency %s on %s", r.Label(), s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
 			}
 		}
 	}

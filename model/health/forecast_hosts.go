@@ -99,7 +99,7 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	case len(left) > 0 && in.KeepsRecords() && len(in.Floating) == 0:
 		return fmt.Sprintf("the DNS records of %s would stop pointing to %s; some clients would still try the old address first for up to %s", host, namesOf(s, left), quantity.Duration(in.DNS.TTL))
 	case len(failing) > 0 && !balanced && (arrival.IsZero() || arrival.Elsewhere):
-		return fmt.Sprintf("clients of %s that connect to %s would get no answer; the cluster cannot tell whether the host's DNS records send any clients that way", host, namesOf(s, failing))
+		return fmt.Sprintf("clients of %s that connect to %s would get no answer; the cluster cannot tell whether the host's DNS records send any clients to those nodes", host, namesOf(s, failing))
 	}
 	return ""
 }

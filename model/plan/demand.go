@@ -72,9 +72,9 @@ func describeDemand(d *state.OnDemand) string {
 	case d == nil:
 		return "the service runs all the time"
 	case d.Schedule != "":
-		return fmt.Sprintf("the service runs at %q, %s", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
+		return fmt.Sprintf("the service runs on the schedule %q (time zone %s)", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
 	case d.TimeZone != "":
-		return fmt.Sprintf("the service runs every %s, %s", quantity.Duration(d.Every), d.TimeZone)
+		return fmt.Sprintf("the service runs every %s (time zone %s)", quantity.Duration(d.Every), d.TimeZone)
 	case d.Every > 0:
 		return fmt.Sprintf("the service runs every %s", quantity.Duration(d.Every))
 	}

@@ -86,7 +86,7 @@ func (u MemoryUse) Warnings(s *state.State, p Plan) (warnings []string) {
 	then := u.After(p)
 	for _, id := range state.SortedKeys(arrivals) {
 		if then[id].Free < 0 {
-			warnings = append(warnings, fmt.Sprintf("%s would run short of memory: the node has %s available, and would receive %s, with %s in use now",
+			warnings = append(warnings, fmt.Sprintf("%s would run short of memory: the node has %s available, and would receive %s, whose current memory use is %s",
 				s.NodeName(id), size(max(0, u[id].Free)), shortList(state.SortedKeys(arrivals[id])), size(u[id].Free-then[id].Free)))
 		}
 	}

@@ -20,7 +20,7 @@ func TestSparesGoWhereMemoryIsFree(t *testing.T) {
 		"room on n1":       {n1: 900, n2: 50, want: "n1 n1"},
 		"room on n2":       {n1: 50, n2: 900, want: "n2 n2"},
 		"a fills its node": {n1: 350, n2: 250, want: "n1 n2"},
-		"b fits nowhere":   {n1: 100, n2: 350, want: "n2 n1", warnings: "n1 would run short of memory: the node has 100 MiB available, and would receive b, with 200 MiB in use now"},
+		"b fits nowhere":   {n1: 100, n2: 350, want: "n2 n1", warnings: "n1 would run short of memory: the node has 100 MiB available, and would receive b, whose current memory use is 200 MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := modeltest.NewCluster(t, 3)

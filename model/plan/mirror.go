@@ -83,7 +83,7 @@ func (x *replicaChoice) wantedPartner() []string {
 // tellNoPartner refuses a new mirror that would have one node. A shortage that the deployment does not cause must not block it.
 func (x *replicaChoice) tellNoPartner() {
 	if isDeployed := x.in.State.PolicyOf(x.in.component(x.server)).Replicas > 0; isDeployed || x.in.Adapt {
-		x.warn("no node can take the mirror's replica now (%s)", x.describeObstacles())
+		x.warn("no node can store the mirror's replica now (%s)", x.describeObstacles())
 		return
 	}
 	d := config.Problem(x.server.Range, fmt.Sprintf("the data on %s should be mirrored, but no second node can store the mirror", x.info[x.now.Primary].Name),

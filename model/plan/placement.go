@@ -813,9 +813,9 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 	case s.Instances == 1 && fitting == 0:
 		why = fmt.Sprintf("no node may run service %q", s.Name)
 	case s.Instances == 1:
-		why = fmt.Sprintf("no node has a place for service %q", s.Name)
+		why = fmt.Sprintf("service %q cannot be placed on any node", s.Name)
 	case fitting >= s.Instances:
-		why = fmt.Sprintf("the nodes have no place for %d of the %d instances of service %q", missing, s.Instances, s.Name)
+		why = fmt.Sprintf("%d of the %d instances of service %q cannot be placed on any node", missing, s.Instances, s.Name)
 	}
 	if holder := c.in.custodian(s); holder != "" && !canLeave(c.in.State, holder) {
 		why += fmt.Sprintf("; the service's data is on %s and cannot be moved now", c.in.State.NodeName(holder))

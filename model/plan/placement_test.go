@@ -86,7 +86,7 @@ func TestCapacity(t *testing.T) {
 		t.Errorf("%v %+v", diags, m.Instances)
 	}
 	_, diags := other(nodes + needs("x", `"1.5GiB"`))
-	if len(diags) != 1 || diags[0].Summary != `no node has a place for service "x"` || diags[0].Detail !=
+	if len(diags) != 1 || diags[0].Summary != `service "x" cannot be placed on any node` || diags[0].Detail !=
 		`n1: not enough capacity: the service needs 1.5 GiB memory, but only 1 GiB of 4 GiB is free; n2: not enough capacity: the service needs 1.5 GiB memory, but only 0 of 2 GiB is free; n3: the node's memory is "none", which is not a valid amount.` {
 		t.Errorf("%+v", diags)
 	}

@@ -314,7 +314,7 @@ func TestReplicaKeepsRoomForItsServerAlone(t *testing.T) {
 	const needs = "resources { memory = \"1GB\" }\n"
 	c.Announce(state.AttrMemory, "1500MB", "n1", "n2")
 	c.replicated(needs)
-	c.refuses(pgOn("n1", needs+"replicas = 1")+modeltest.Service("big", needs), "no node has a place")
+	c.refuses(pgOn("n1", needs+"replicas = 1")+modeltest.Service("big", needs), "cannot be placed on any node")
 	c.MustCompose(pgOn("n1", needs) + modeltest.Service("big", needs))
 	c.Run(pgOn("n2", needs+"replicas = 1"))
 	c.has("n2: n1")

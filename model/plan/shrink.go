@@ -78,7 +78,7 @@ func Shrink(d state.Drills) string {
 		case rows:
 			tables = append(tables, fmt.Sprintf("table %s went from %d to %d rows", table, was, is))
 		default:
-			others = append(others, fmt.Sprintf("the snapshot went from %d to %d %s", was, is, name))
+			others = append(others, fmt.Sprintf("the snapshot shrank from %d to %d %s", was, is, name))
 		}
 	}
 	if more := len(tables) - namedShrinks; more > 0 {

@@ -107,7 +107,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 		return cmd, 0, "the service runs without a lease (a time-limited permission to run), so it may still be running on the unreachable node" + byHand(s, key, holder)
 	}
 	if path := pathHolder(s, system, service, holder); path != "" {
-		return cmd, 0, "the service is used together with " + path + ", which exists only on the node that is down"
+		return cmd, 0, "the service, or another that must share its node, needs the host path " + path + ", which exists only on the node that is down"
 	}
 	copies := s.Copies(key)
 	best, ok := copies.Best(loadsUnasked(policy))

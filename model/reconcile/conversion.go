@@ -21,9 +21,9 @@ func (d *decision) lostItsConversion(sys state.System, in state.Intent) bool {
 			continue
 		}
 		_, former, _ := state.SplitCustodyKey(source)
-		why := fmt.Sprintf("%s lost its node before %s had its data", former, r.Service)
+		why := fmt.Sprintf("the node of %s went down before the data was copied to %s", former, r.Service)
 		if !mayRollBack(sys, in) {
-			d.stuck(sys, in, fmt.Sprintf("%s: start that node, or deploy the model with %s again so that it can fail over", why, former))
+			d.stuck(sys, in, fmt.Sprintf("%s: start that node, or deploy the model with %s again so that the service can fail over", why, former))
 			return false
 		}
 		d.rollback(in, state.RolledBack, fmt.Sprintf("%s: deploy again once %s runs", why, former), state.Fault{})

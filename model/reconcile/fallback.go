@@ -71,7 +71,7 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 	if failed := cmp.Or(a.RejectedBy, d.failedOn(cmd.Component)); failed != "" && a.To == "" { // it may only lack a server, an extension or a locale
 		without := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, failed)
 		if cmd.To = d.placeOf(without, cmd.Component); cmd.To != "" {
-			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("node %s tries the take-over that failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
+			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("node %s retries the take-over that failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
 			return cmd, true
 		}
 	}

@@ -82,14 +82,14 @@ func (d *decision) stranded(sys state.System, in state.Intent) bool {
 		if len(services) == 0 {
 			continue
 		}
-		why := "the server of " + services[0] + " stopped or failed over before that was dumped"
-		needed := "that server"
+		why := "the server of " + services[0] + " stopped or failed over before the database was dumped"
+		needed, source := "that server", "the server"
 		if state.IsMirror(carrier) {
-			why = "the mirror stopped or failed over before " + services[0] + " had left it"
-			needed = "mirror"
+			why = "the mirror stopped or failed over before the data of " + services[0] + " was moved off the mirror"
+			needed, source = "the setting mirror", "the mirror"
 		}
 		if in.Kind != state.KindAuto {
-			d.rollback(in, state.RolledBack, why+": try again while it runs", state.Fault{})
+			d.rollback(in, state.RolledBack, why+": try again while "+source+" is running", state.Fault{})
 		} else if !d.adapt(sys, in) { // which keeps a mirror for them
 			d.stuck(sys, in, why+": deploy a model with "+needed)
 		}

@@ -45,7 +45,7 @@ func (s *Solver) tooNear(i, n int, r rule, m int) string {
 	if r.other == i {
 		what = "another instance of the service is"
 	}
-	where := "there"
+	where := "on this node"
 	if m != n {
 		where = fmt.Sprintf("on %s, with the same %s", s.name(m), s.p.Domains[r.domain-1].Name)
 	}

@@ -87,7 +87,7 @@ func (s *Solver) isolate(part []int) {
 	for k, t := range terminals {
 		for _, i := range sides[k] {
 			if k != heaviest && s.missing(i) > 0 && s.allowed(i, t) && s.fits(i, t) {
-				s.explain(i, t, "placing the service on "+s.name(t)+" gives the fewest links between nodes (minimum cut)", func(int) string { return "links from the service would cross between nodes" })
+				s.explain(i, t, "placing the service on "+s.name(t)+" gives the fewest links between nodes (minimum cut)", func(int) string { return "the service would be on a different node from its linked services" })
 				s.put(i, t)
 			}
 		}
