@@ -37,7 +37,7 @@ const (
 func (n *Node) end(told context.Context) {
 	why := ""
 	if n.cfg.StopServices {
-		why = "its agent ends with its services"
+		why = "the agent is configured to stop the services when it exits"
 	} else if told.Err() != nil {
 		why = switchedOff(told)
 	}
@@ -68,7 +68,7 @@ func switchedOff(told context.Context) string {
 	if _, err := os.Stat("/run/systemd/system"); err == nil {
 		out, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // it fails for every answer but "running"
 		if strings.TrimSpace(string(out)) == "stopping" {
-			return "systemd stops this machine"
+			return "systemd is shutting down this machine"
 		}
 		return ""
 	}

@@ -58,6 +58,6 @@ func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest
 		return nil, &mesh.Refused{Code: "failed", Message: err.Error(), Retry: !errors.As(err, &refused)}
 	}
 	p := n.fsm.State().People.At(ask.ID)
-	n.emit(api.Event{Kind: "login", Message: fmt.Sprintf("%s may log in with another key, as %s, invited by %s", p.Name, p.Role, p.By)})
+	n.emit(api.Event{Kind: "login", Message: fmt.Sprintf("%s may log in with another key (role %s, invited by %s)", p.Name, p.Role, p.By)})
 	return json.Marshal(n.api.Entrance(p))
 }

@@ -90,7 +90,7 @@ func TestPersonFromElsewhere(t *testing.T) {
 		record = append(record, e.By+": "+e.Message)
 	}
 	all := strings.Join(record, "\n")
-	contains(t, all, "ann: deploy deploy: done", "ann: plan deploy: refused", "ann: deploy deploy: refused: ann is deployer of shop only", "ann: tokens: refused: ann is deployer, and so may not operate the cluster", "people ann deployer: done")
+	contains(t, all, "ann: deploy deploy: done", "ann: plan deploy: refused", "ann: deploy deploy: refused: ann is deployer of shop only, and has no access to other systems", "ann: tokens: refused: ann is deployer, and so may not operate the cluster", "people ann deployer: done")
 
 	if err := n.RevokePerson(t.Context(), "ann"); err != nil {
 		t.Fatal(err)

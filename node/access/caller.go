@@ -86,15 +86,15 @@ func Asker(ctx context.Context, said string) string {
 func identify(c *net.UnixConn, keeper int) caller {
 	p, err := unixnet.PeerOf(c)
 	if err != nil {
-		return caller{refused: err.Error()}
+		return caller{refused: fmt.Sprintf("the caller cannot be identified (%v)", err)}
 	}
 	defer p.Close()
 	if own := os.Geteuid(); own != 0 && p.UID == own && keeper > 0 {
 		switch below, err := p.Below(keeper); {
 		case err != nil:
-			return caller{refused: err.Error()}
+			return caller{refused: fmt.Sprintf("the caller cannot be identified (%v)", err)}
 		case below:
-			return caller{refused: fmt.Sprintf("process %d belongs to a service, and services cannot operate the cluster", p.PID)}
+			return caller{refused: fmt.Sprintf("process %d belongs to a service", p.PID)}
 		}
 	}
 	host, _ := os.Hostname()

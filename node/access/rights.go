@@ -29,7 +29,7 @@ const (
 )
 
 func (r Right) String() string {
-	return [...]string{"do nothing", "look", "see logs", "deploy", "operate the cluster"}[r]
+	return [...]string{"do nothing", "read the cluster state", "see logs", "deploy", "operate the cluster"}[r]
 }
 
 // rightsOf maps the roles of people to rights. A revoked person has no role.
@@ -148,7 +148,7 @@ func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) h
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
 		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !ofNoSystem {
-			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
+			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only, and has no access to other systems", p.Name, p.Role, strings.Join(p.Systems, ", ")),
 				Hint: "Name the system: --system " + p.Systems[0]}
 		}
 		changes := by.node == "" && isAudited(req, needs)

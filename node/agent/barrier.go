@@ -13,7 +13,7 @@ import (
 )
 
 // errLeftOut says that the other nodes of a cut have gone on.
-var errLeftOut = errors.New("the application's other volumes and databases stopped waiting, and took their snapshots without this one")
+var errLeftOut = errors.New("this node is too late for the snapshot group: the application's other volumes and databases are snapshotted without waiting for it")
 
 // barrier has the nodes of a cut take each step together. A node that fails or is late is left out from then on.
 type barrier struct {

@@ -406,7 +406,7 @@ func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.In
 		return nil
 	}
 	if err := disk.RoomFor(dir, size); disk.IsFull(err) {
-		return fmt.Errorf("%s, where the server has its data: %w", dir, err)
+		return fmt.Errorf("check the free space in the database server's data directory %s: %w", dir, err)
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	} else {
 		snap.Why = reconcile.WhySaved(s, r).Snapshot + d.Damage
 		if len(d.Left) > 0 && state.MustMove(s, r.InstanceSpec) {
-			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "it moves without %.500s", strings.Join(d.Left, ", "))
+			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data moves without %.500s", strings.Join(d.Left, ", "))
 		}
 		a.cfg.emit("saved", r.InstanceSpec, "a snapshot of %d bytes in %d files, which added %d bytes to the snapshot store, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))

@@ -306,7 +306,7 @@ func (c *Client) translate(ctx context.Context, err error) error {
 
 const (
 	startHint  = "start the agent (isonomia agent), or specify another node's socket with --node or $ISONOMIA_NODE"
-	remoteHint = "that node or the network has failed. If you asked for a change, it may still take effect: see isonomia status before you try again"
+	remoteHint = "the node that you are connected to, or the network, has failed. If you asked for a change, it may still take effect: see isonomia status before you try again"
 )
 
 func (c *Client) unreachable(err error) *Error {

@@ -41,7 +41,7 @@ func (r Removal) Beyond(plan *Removal) string {
 	}
 	for _, now := range r.States {
 		if !slices.ContainsFunc(plan.States, now.isNoWorseThan) {
-			return "more of the data of " + now.Service + " would be lost"
+			return "more of the data of " + now.Service + " would be lost than the plan showed"
 		}
 	}
 	for _, now := range r.Lost {
@@ -51,7 +51,7 @@ func (r Removal) Beyond(plan *Removal) string {
 		runsThere := func(shown RemovedState) bool { return shown.System == now.System && shown.Service == now.Service }
 		isTakenSince := r.Up && now.At.After(plan.At) && slices.ContainsFunc(plan.States, runsThere)
 		if !isTakenSince && !slices.ContainsFunc(plan.Lost, wasNamed) {
-			return fmt.Sprintf("%s has the only copy of additional data of %s", r.Node, now.Service)
+			return fmt.Sprintf("%s has the only copy of some data of %s that the plan did not list", r.Node, now.Service)
 		}
 	}
 	return ""

@@ -278,7 +278,7 @@ func (s *shipment) build(ctx context.Context, svc *config.Service, pkg config.Pa
 		}
 		used, ok := s.model.Config.Service(name).PackageFor(pkg.System, s.trees)
 		if !ok {
-			return "", source.Invalid(config.Line(svc.Build.Range), "service %q is built with package %q, of which there is none for %s", svc.Name, name, cmp.Or(pkg.System, "all systems"))
+			return "", source.Invalid(config.Line(svc.Build.Range), "service %q is built with package %q, but that package is not available for %s", svc.Name, name, cmp.Or(pkg.System, "all systems"))
 		}
 		req.Uses[name] = used
 	}

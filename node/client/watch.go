@@ -124,7 +124,7 @@ func (w *watcher) outcomeError() error {
 		return nil
 	case api.OutcomeRolledBack:
 		if last.Status.Outcome == api.OutcomeStuck {
-			last.Why = strings.TrimPrefix(last.Why+"; the rollback is stuck too and being retried", "; ")
+			last.Why = strings.TrimPrefix(last.Why+"; the rollback is stuck too, and is being retried", "; ")
 		}
 		if last.Service != "" { // it may have disappeared before any status showed it
 			w.failed = &api.Instance{Service: last.Service, Node: last.Node, Output: last.Output}
@@ -135,7 +135,7 @@ func (w *watcher) outcomeError() error {
 	case api.OutcomeSuperseded:
 		return &api.Error{Code: api.CodeConflict, Message: reasoned("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
 	case api.OutcomeStuck:
-		return failure(w.failed, api.CodeFailed, kind+" is stuck and being retried", last.Why)
+		return failure(w.failed, api.CodeFailed, kind+" is stuck, and is being retried", last.Why)
 	}
 	return &api.Error{Code: api.CodeFailed, Message: reasoned("the "+kind+" ended as "+last.Outcome, last.Why)}
 }

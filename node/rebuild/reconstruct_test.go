@@ -21,7 +21,7 @@ func TestPlanReconstruction(t *testing.T) {
 		{"an epoch is newer than any entry", surveys{"1": {Name: "n1", Epoch: 1, Index: 5, Nodes: members}, "2": {Name: "n2", Index: 9, Nodes: members}, "3": {Name: "n3"}}, "n1", "", ""},
 		{"who does not answer", surveys{"1": {Name: "n1", Index: 5, Nodes: members}, "2": {Error: "timeout"}, "3": {Name: "n3", Index: 3, Nodes: members}}, "n1", "", "n2"},
 		{"a leader", surveys{"1": {Name: "n1", Index: 5, Nodes: members}, "2": {Name: "n2", Leader: "2"}}, "", "nothing is lost", ""},
-		{"a leader of a cluster that was rebuilt", surveys{"1": {Name: "n1", Index: 5, Nodes: members, Met: 9}, "2": {Name: "n2", Leader: "2", Met: 9}}, "", "n2 has a leader, n2: the cluster was rebuilt, and is running", ""},
+		{"a leader of a cluster that was rebuilt", surveys{"1": {Name: "n1", Index: 5, Nodes: members, Met: 9}, "2": {Name: "n2", Leader: "2", Met: 9}}, "", "n2 reports that n2 is the leader: the cluster was rebuilt, and is running", ""},
 		{"a log", surveys{"1": {Name: "n1", Index: 5, Nodes: members}, "2": {Name: "n2", End: raftfsm.LogEnd{Epoch: 1, Index: 12}}}, "", "n2 still has its raft log", ""},
 		{"a log of a former epoch", surveys{"1": {Name: "n1", Epoch: 2, Index: 5, Nodes: members}, "2": {Name: "n2", End: raftfsm.LogEnd{Epoch: 1, Index: 12}}, "3": {Name: "n3"}}, "n1", "", ""},
 		{"a worker beside a manager", surveys{"1": {Name: "n1", Index: 5}, "2": {Name: "n2", Index: 5, manager: true}}, "", "n2 would not accept a cluster", ""},

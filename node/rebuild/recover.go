@@ -45,7 +45,7 @@ func planRecovery(found surveys) (r recovery, err error) {
 		}
 	}
 	if r.log == "" {
-		return r, &api.Error{Code: api.CodeNotFound, Message: "no node that answers has a raft log", Hint: "isonomia reconstruct uses the nodes' journals instead."}
+		return r, &api.Error{Code: api.CodeNotFound, Message: "no node that answers has a raft log", Hint: "Run isonomia reconstruct, which rebuilds the cluster from the nodes' journals (saved copies of the cluster state)."}
 	}
 	r.Silent, r.Newest = []string{}, []api.Newest{}
 	var have []string

@@ -42,7 +42,7 @@ func TestPlanRecovery(t *testing.T) {
 		{"a log of a former epoch does not count", surveys{"1": n("n1", end(4, 9), 8), "2": n("n2", end(4, 9), 8), "3": n("n3", raftfsm.LogEnd{Term: 9, Index: 90}, 8)}, "1", "1", "", "n3 n4 n5"},
 		{"nor does one that is being brought up to date again", surveys{"1": n("n1", end(4, 9), 8), "2": n("n2", end(4, 9), 8), "3": n("n3", raftfsm.LogEnd{Epoch: 1, Term: 4, Index: 3}, 8)}, "1", "1", "", "n3 n4 n5"},
 		{"a majority", surveys{"1": n("n1", end(4, 9), 8), "2": n("n2", end(4, 9), 8), "3": n("n3", end(4, 7), 7)}, "", "", "3 of the 5 voters (n1, n2, n3) are up and have their logs", ""},
-		{"a leader", surveys{"1": n("n1", end(4, 9), 8), "2": {Name: "n2", Leader: "3", End: end(4, 9)}}, "", "", "n2 has a leader, n3: nothing is lost", ""},
+		{"a leader", surveys{"1": n("n1", end(4, 9), 8), "2": {Name: "n2", Leader: "3", End: end(4, 9)}}, "", "", "n2 reports that n3 is the leader: nothing is lost", ""},
 		{"this node was removed", surveys{"1": n("n1", end(4, 9), 8), "2": {Error: "refused", refused: true}}, "", "", "n2 does not accept this node: this node was removed from the cluster", ""},
 		{"no log", surveys{"1": n("n1", raftfsm.LogEnd{}, 8)}, "", "", "no node that answers has a raft log", ""},
 	} {

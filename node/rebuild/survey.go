@@ -259,10 +259,10 @@ func (f surveys) refuseIfLed() error {
 		return nil
 	}
 	if epoch, _ := f.highestEpoch(); epoch > FirstEpoch {
-		return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": the cluster was rebuilt, and is running",
-			Hint: "There is nothing more to do. See isonomia members. isonomia events shows when and from what it was rebuilt, and which nodes were missing."}
+		return &api.Error{Code: api.CodeConflict, Message: by + " reports that " + leader + " is the leader: the cluster was rebuilt, and is running",
+			Hint: "There is nothing more to do. See isonomia members. isonomia events shows when and from which state the cluster was rebuilt, and which nodes were missing."}
 	}
-	return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": nothing is lost", Hint: "See isonomia members."}
+	return &api.Error{Code: api.CodeConflict, Message: by + " reports that " + leader + " is the leader: nothing is lost", Hint: "See isonomia members."}
 }
 
 // refuseIfManaged keeps a worker from rebuilding the cluster while a manager can. Managers take no log from a worker, so the

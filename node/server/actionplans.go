@@ -212,7 +212,7 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 		p.stepf("%s continues on a new mirror from snapshot %d. The old disk, which cannot be mounted, stays on %s until you run isonomia gc.", r.Service, d.Source.Generation, holder.Name)
 	}
 	if d.Present == reconcile.LeftOnHolder {
-		p.warnf("the current data is not saved first: what %s wrote after that snapshot stays on that node only", holder.Name)
+		p.warnf("the current data is not saved first: data written on %s after the snapshot was taken stays only on that node", holder.Name)
 	}
 	if d.Heir.Node != "" {
 		p.warnf("the replica on %s has newer data, which is discarded too; to promote that replica instead, run the take-over without a snapshot number", s.NodeName(d.Heir.Node))

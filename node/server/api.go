@@ -96,7 +96,7 @@ func asError(err error) *api.Error {
 	case errors.As(err, &refused):
 		return &api.Error{Code: codeOf(refused.Result.Code), Message: err.Error()}
 	case errors.Is(err, codec.ErrTooLarge):
-		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v, which can have at most %d MiB", err, codec.MaxEntryBytes>>20), Hint: "Split the change into smaller requests."}
+		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v (an entry can have at most %d MiB)", err, codec.MaxEntryBytes>>20), Hint: "Split the change into smaller requests."}
 	case errors.Is(err, raftfsm.ErrNoQuorum), errors.Is(err, context.DeadlineExceeded):
 		return &api.Error{Code: api.CodeNoQuorum, Message: "no leader of the cluster answered in time: " + err.Error(),
 			Hint: "See isonomia members; more than half of the voting nodes (voters) must be up."}

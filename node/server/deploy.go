@@ -434,7 +434,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 		p.Settled = &api.DeployReply{System: p.System, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}
 	}
 	if len(u.strangers) > 0 {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop those services; to run both, deploy under another name with --system NAME", p.System))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("this deployment has nothing to do with the services that run as system %s, and would stop them; to run both, deploy under another name with --system NAME", p.System))
 	}
 	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")

@@ -74,7 +74,7 @@ func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort
 	for _, p := range all {
 		known = append(known, fmt.Sprintf("%s (%d)", p.Port, p.Number))
 	}
-	hint := "It has " + cmp.Or(strings.Join(known, ", "), "none in its model") + "."
+	hint := "It has " + cmp.Or(strings.Join(known, ", "), "no ports in its model") + "."
 	if inContainer {
 		hint += fmt.Sprintf(" For a container, you can also specify any other port by its number: isonomia port-forward %s NUMBER", r.Service)
 	}

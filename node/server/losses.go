@@ -151,7 +151,7 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 		}
 		for _, old := range a.Value.States {
 			if old.Error != "" {
-				return fmt.Errorf("the old data of %s on %s prevents an empty start: %s", service, old.Node, old.Error)
+				return fmt.Errorf("%s cannot start with empty data, because of its old data on %s: %s", service, old.Node, old.Error)
 			}
 		}
 	}

@@ -78,11 +78,11 @@ func replica(s *state.State, component string, x state.Replica, lags health.Lags
 		out.PercentCopied = new(mirror.PercentCopied(lags[x.Node]))
 		out.Reason = fmt.Sprintf("%d%% copied, %s left to check or copy; no failover until then", *out.PercentCopied, units.Bytes(out.Lag.Bytes))
 	case state.IsUnmountable(s, component) && state.UntriedCopy(s, component) != x.Node:
-		out.Reason = "this replica has failed as the primary too"
+		out.Reason = "this replica also failed when it was tried as the primary"
 	case x.Whole:
 		out.Reason = "the replica has every " + plan.WriteNoun(component) + ", and can still be promoted"
 	case x.Unproven && x.Status != state.Async:
-		out.Reason = "not checked since the cluster was rebuilt"
+		out.Reason = "the replica has not been confirmed to be in sync since the cluster was rebuilt"
 	case lags != nil && out.Lag == nil:
 		out.Reason = "the replica is not streaming yet"
 	}

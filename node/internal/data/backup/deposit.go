@@ -75,7 +75,7 @@ func (m *Manager) Deposit(ctx context.Context, node string, q DepositRequest) (s
 	case !slices.ContainsFunc(plan.HoldingRemotes(s, q.Snapshot.CustodyKey()), func(r state.Remote) bool { return r.Name == name }):
 		return 0, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %.80q does not accept this service's data", name)}
 	case q.Purpose == forEviction && (kept.ID != q.Snapshot.ID || kept.Facts != q.Snapshot.Facts || !plan.MayEvict(s, node, kept)):
-		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot must stay on its node, or has been deleted"}
+		return 0, &api.Error{Code: api.CodeStale, Message: "the snapshot cannot be moved to the backup remote: it must stay on its node, or has been deleted"}
 	}
 	err = m.withRemote(ctx, name, func(ctx context.Context, w *worker, r *Reader) (err error) {
 		w.uploading.RLock()

@@ -167,7 +167,7 @@ func (c *change) readLogin() error {
 	}
 	managers := plan.Managers(c.s.Cluster)
 	if c.LoginCA != "" && c.LoginCA != managers && reflect.DeepEqual(login, c.creds.Login) {
-		c.warnings = append(c.warnings, "a removed manager node knows these same credentials, but this is no longer listed as a problem")
+		c.warnings = append(c.warnings, "the credentials are unchanged, so a removed manager node still knows them; the cluster no longer lists this as a problem")
 	}
 	if c.creds.Login, c.LoginCA = login, managers; c.url.Scheme == remote.Directory {
 		c.LoginCA = ""

@@ -214,13 +214,13 @@ func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.R
 		return state.RemoteFailure{}
 	case len(found.Broken) == 0 && len(found.BrokenDeposits) > 0:
 		damage.Cause = state.CauseLost
-		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" that the remote stores instead of a node cannot be restored in full")
+		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" stored on the remote rather than on a node cannot be restored in full")
 	case len(found.Broken) == 0:
 	case len(refs) > 0 && has(found.Broken, refs[0]):
 		texts = slices.Insert(texts, 0, "the newest backup cannot be restored in full")
 	default:
 		damage.Cause = state.CauseLost
-		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest can")
+		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest backup can")
 	}
 	if len(found.BrokenDeposits) > 0 {
 		texts[0] += " (try isonomia backup run first: it uploads again the parts that the services' files still contain)"

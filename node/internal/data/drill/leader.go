@@ -204,7 +204,7 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 		out.Exempt = strings.Join(plan.ExemptTables(*record), ", ")
 	})
 	if refusal != nil {
-		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "The next restore drill counts the rows of a new table."}
+		err = &api.Error{Code: api.CodeNotFound, Message: refusal.Error(), Hint: "If the table is new, try again after the next restore drill has counted its rows."}
 	}
 	return out, err
 }

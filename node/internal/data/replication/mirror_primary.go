@@ -113,7 +113,7 @@ func (x *mirror) checkReplica(ctx context.Context, own reconcile.MirrorCopy, isP
 
 func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.MirrorCopy, size int64) error {
 	if former.Disk != reconcile.NoDisk {
-		if err := x.Abandon(ctx, x.system, "the services' data has been restored without this mirror"); err != nil {
+		if err := x.Abandon(ctx, x.system, "the cluster no longer uses this copy of the mirror, so a new mirror is created in its place"); err != nil {
 			return err
 		}
 		if err := x.salvage(ctx, former); err != nil {

@@ -14,7 +14,7 @@ func (k *Cluster) collectReplicas(c *collector) {
 	var (
 		s       = k.State
 		wanted  = c.metric("cluster_replicas_wanted", "Number of replicas configured for a database server or a mirrored disk.", labelSystem, labelService)
-		primary = define("primary", "1 for the node of the primary, 0 for those of its replicas.")
+		primary = define("primary", "1 for the node that runs the primary, 0 for the nodes that run its replicas.")
 		inSync  = define("replica_in_sync", "1 if the replica has every acknowledged write.")
 		bytes   = define("replica_lag_bytes", "Bytes of WAL or of a mirrored disk by which the replica is behind. Absent while the replica is not streaming.")
 		seconds = define("replica_lag_seconds", "Time by which a database replica is behind. Absent while the replica is not streaming.")

@@ -114,7 +114,7 @@ func checkHook(h api.DNSHook, allowRoot bool) error {
 	case slices.ContainsFunc(h.Env, func(name string) bool { return name == "" || strings.ContainsAny(name, "= \x00") }):
 		return errors.New("--env takes only the name of a variable: put its value in the model's dns_env")
 	case slices.ContainsFunc(h.Systems, func(name string) bool { return !state.ValidSystem(name) }):
-		return fmt.Errorf("not all of %.70q are valid system names", h.Systems)
+		return fmt.Errorf("the list %.70q contains an invalid system name", h.Systems)
 	case h.Wait < 0 || h.Wait > maxHookWait:
 		return fmt.Errorf("the time to wait for a DNS record must be from 0 to %v", maxHookWait)
 	case len(fmt.Sprint(h)) > maxSetting:

@@ -149,7 +149,7 @@ func (h *hook) replaceAlias(ctx context.Context, zone string, alias, addresses [
 	former := alias[0].RR()
 	former.TTL = putBackTTL
 	if _, err := h.AppendRecords(ctx, zone, []libdns.Record{former}); err != nil {
-		return fmt.Errorf("%w; its CNAME for %s could not be put back", refused, former.Data)
+		return fmt.Errorf("%w; the host's previous CNAME record, which pointed to %s, could not be put back", refused, former.Data)
 	}
 	return refused
 }

@@ -77,7 +77,7 @@ func (p *peer) open(ctx context.Context, req Request) (*link, error) {
 			return l, err
 		}
 		if wait.For(ctx, p.ackTimeout(), probing.Done()); p.blocked.Load() {
-			return nil, fmt.Errorf("%w, and through the agent: %w", errBlocked, err)
+			return nil, fmt.Errorf("%w, and connecting through the agent failed too: %w", errBlocked, err)
 		}
 	}
 	return p.overTCP(ctx, req)

@@ -41,7 +41,7 @@ var (
 	errReadOnly          = &refusal{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read."}
 	errAuthFailed        = &refusal{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
 	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server."}
-	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The site's server leads back to the site."}
+	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The request is in a loop: the site's upstream server points back to the site."}
 	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client closed the connection."}
 )
 

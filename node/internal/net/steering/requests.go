@@ -93,7 +93,7 @@ func checkRequest(req api.AddressRequest, allowRoot bool) error {
 	case len(req.Hook) > 0 && !filepath.IsAbs(req.Hook[0]):
 		return errors.New("a hook must begin with the absolute path of a program that is installed on all managers")
 	case slices.ContainsFunc(req.Systems, func(name string) bool { return !state.ValidSystem(name) }):
-		return fmt.Errorf("not all of %.70q are valid system names", req.Systems)
+		return fmt.Errorf("the list %.70q contains an invalid system name", req.Systems)
 	case len(fmt.Sprint(req)) > maxSettings:
 		return fmt.Errorf("an address can have at most %d bytes of settings: put a longer script into a file", maxSettings)
 	}
