@@ -123,7 +123,7 @@ func printAlertTests(c *console, results []api.AlertTest) error {
 		case r.Error != "":
 			failures = append(failures, fmt.Sprintf("receiver %s was not reached from %s with the test message: %s", r.Receiver, r.Node, r.Error))
 		case r.Skipped != "":
-			text += oneLine(r.Receiver+": tested only by name, because "+r.Skipped) + "\n"
+			text += oneLine(r.Receiver+": tested only if you name it in the command, because "+r.Skipped) + "\n"
 		default:
 			text += oneLine(r.Receiver+": delivered from "+r.Node) + "\n"
 		}

@@ -206,7 +206,7 @@ func newCheckCommand(c *console) *cobra.Command {
 				if lost > 0 {
 					hint = "No node has an intact copy of the lost packages or snapshots. Services keep running. Take new snapshots: isonomia snapshot --system SYSTEM SERVICE."
 				} else if unusable > 0 {
-					hint = "A snapshot that cannot be restored is no backup of your data. Fix the cause, then take a new snapshot: isonomia snapshot --system SYSTEM SERVICE."
+					hint = "A snapshot that cannot be restored does not protect your data. Fix the cause, then take a new snapshot: isonomia snapshot --system SYSTEM SERVICE."
 				} else if len(unread) > 0 {
 					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run the check again."
 				}
@@ -216,7 +216,7 @@ func newCheckCommand(c *console) *cobra.Command {
 				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but some nodes were not checked: " + strings.Join(unread, ", "), Hint: "See isonomia members, and check again when those nodes are up."}
 			}
 			if tally.untried > 0 {
-				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but " + count(tally.untried, "snapshot") + " could not be tried in a test restore", Hint: "Give the node the disk space or programs that the test restore needs, and check again."}
+				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but " + count(tally.untried, "snapshot") + " could not be tested with a restore", Hint: "Give the node the disk space or programs that the test restore needs, and check again."}
 			}
 			return nil
 		}),

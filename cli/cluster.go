@@ -106,7 +106,7 @@ func printCluster(c *console, cluster api.Cluster) error {
 	fmt.Fprintf(&b, "\nOn %s:\n", oneLine(cluster.Node))
 	t := cluster.Timing
 	span("round trip", t.RoundTrip, time.Millisecond, " to the farthest voter")
-	span("write to the log", t.LogWrite, time.Millisecond, "")
+	span("raft log write", t.LogWrite, time.Millisecond, "")
 	span("heartbeat timeout", t.HeartbeatTimeout, 10*time.Millisecond, "")
 	span("election timeout", t.ElectionTimeout, 10*time.Millisecond, "")
 	span("node down after", t.DownAfter, 100*time.Millisecond, " of silence")

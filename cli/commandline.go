@@ -54,9 +54,9 @@ func separateCommand(root *cobra.Command, args []string) (separated []string, no
 	switch {
 	case len(ours) > 0:
 		taken, _ := flagsAt(cmd.Flags(), ours)
-		note = fmt.Sprintf("a flag after %s counts as --%s of isonomia. To pass it on, write -- before %[1]s", args[start], taken[0].Name)
+		note = fmt.Sprintf("a flag after %s is treated as isonomia's own --%s. To pass the flag to %[1]s, write -- before %[1]s", args[start], taken[0].Name)
 	case allOurs && slices.Contains(args[start:], endOfFlags):
-		note = fmt.Sprintf("%s does not get the -- after it, which ends the flags of isonomia. To pass it on, write -- before %[1]s too", args[start])
+		note = fmt.Sprintf("%s does not get the -- that follows it, because isonomia reads that -- as the end of its own flags. To pass the -- to %[1]s, write another -- before %[1]s", args[start])
 	}
 	return separated, note
 }

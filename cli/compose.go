@@ -138,7 +138,7 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 		}
 	}
 	if repeated > 0 && c.compose.model == nil {
-		c.note("the Compose files still have " + count(repeated, "warning") + " of the last deployment. To see the warnings again: isonomia config check")
+		c.note("the Compose files still have " + count(repeated, "warning") + " that the last deployment already showed. To see the warnings again: isonomia config check")
 	}
 	c.compose.model = m
 	return warnings, nil

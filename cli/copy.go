@@ -113,7 +113,7 @@ func (c *console) copyFrom(ctx context.Context, client *api.Client, req api.Copy
 	if os.Geteuid() == 0 {
 		to = to.WithOwners(req.Owners)
 	} else if req.Owners {
-		c.note("the files become yours, because only root can keep their owners. To keep the owners in a tar archive, copy to -")
+		c.note("the copied files will belong to you, because only root can preserve their owners. To get a tar archive with the owners, give - as the destination")
 	}
 	return piped(func(w io.Writer) error { return client.Copy(ctx, req, http.NoBody, w, c.note) },
 		func(r io.Reader) error { return filecopy.Unpack(r, to, req.Top, c.note) })

@@ -272,7 +272,7 @@ func (op *operation) execute(ctx context.Context) error {
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
 	if lost := op.lostOthers(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
-		op.warn(fmt.Sprintf("the named services are running, but generation %d ends only when %s can run again, because a node is down. See isonomia status",
+		op.warn(fmt.Sprintf("the named services are running, but a node is down, so the deployment of generation %d finishes only when %s can run again. See isonomia status",
 			d.Generation, strings.Join(lost, ", ")))
 		return op.result(d.DeployReply, api.OutcomeRunning, "")
 	}

@@ -38,9 +38,9 @@ type deployOptions struct {
 // register adds the flags. The present values are their defaults.
 func (o *deployOptions) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	policy := "follow pull_policy; without one, always"
+	policy := "follow pull_policy, or always pull if it is not set"
 	if o.isUp {
-		policy = "follow pull_policy; without one, only if the image is missing"
+		policy = "follow pull_policy, or pull only missing images if it is not set"
 		flags.BoolVar(&o.build, "build", false, "rebuild the images of services that have a build section, even if an image is already deployed")
 	} else {
 		flags.StringSliceVar(&o.services, "service", nil, "apply only the changes to this `SERVICE` of a Compose file, and to its dependencies (repeatable)")

@@ -57,7 +57,7 @@ func (f *doctorFlags) dataDir(c *console) (string, error) {
 		socket = target
 	}
 	if !strings.HasSuffix(socket, socketName) {
-		return "", usagef("specify the data directory with --data", "%s is neither a login nor the %s of a data directory", socket, socketName)
+		return "", usagef("specify the data directory with --data", "%s is neither a saved login nor the socket %s in a node's data directory", socket, socketName)
 	}
 	return filepath.Abs(filepath.Dir(socket))
 }

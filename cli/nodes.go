@@ -379,7 +379,7 @@ func removeQuestion(r api.Removal) string {
 
 func unasked(r api.Removal) (lines []string) {
 	for _, system := range r.Unasked {
-		lines = append(lines, fmt.Sprintf("system %s lacks writes, and %s cannot be asked whether an old copy of the data on that node contains them: keep the node's disk", system, r.Node))
+		lines = append(lines, fmt.Sprintf("system %s has lost writes, and %s cannot be asked whether its old copy of the data contains those writes: keep that node's disk", system, r.Node))
 	}
 	return lines
 }

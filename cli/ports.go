@@ -108,7 +108,7 @@ func renderReach(ports []api.Reservation, several bool, p painter, width int) st
 	for _, port := range slices.Sorted(maps.Keys(reach)) {
 		r, clients := reach[port], plain("anybody")
 		if nodes := openOn[port]; len(nodes) > 0 {
-			clients = cell{"anybody: " + strings.Join(nodes, ", ") + " cannot close it", p.yellow}
+			clients = cell{"anybody: " + strings.Join(nodes, ", ") + " cannot close the port", p.yellow}
 		} else if len(r.Systems) > 0 {
 			clients = plain("services of " + strings.Join(r.Systems, ", "))
 		}

@@ -152,7 +152,7 @@ func renderReconstruction(w io.Writer, r api.Reconstruction, p painter, width in
 		case n.Chosen:
 			note = "the cluster continues from this journal"
 		case n.Conflict:
-			note = "differs from the chosen journal at the same entry: see --from"
+			note = "has the same entry number as the chosen journal, but different content: see --from"
 		}
 		var gens []string
 		for _, system := range slices.Sorted(maps.Keys(n.Generations)) {

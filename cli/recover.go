@@ -61,7 +61,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 }
 
 // laterText is the warning for a node that has been in an earlier rebuild of the cluster.
-const laterText = "%s has been in a cluster that was rebuilt before, by a node that does not answer now. Changes made in that " +
+const laterText = "%s took part in an earlier rebuild of this cluster, and the node that ran that rebuild does not answer now. Changes made in that " +
 	"rebuilt cluster will be lost. If you can, start the missing node instead of continuing."
 
 func renderRecovery(w io.Writer, r api.Recovery, p painter, width int) {

@@ -113,9 +113,9 @@ func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) erro
 		}
 		return err
 	case len(failures) > 0 && r.dryRun:
-		return &api.Error{Code: api.CodeFailed, Message: "not all would come back from this backup: " + strings.Join(failures, "; ")}
+		return &api.Error{Code: api.CodeFailed, Message: "not everything would be recovered from this backup: " + strings.Join(failures, "; ")}
 	case len(failures) > 0:
-		return &api.Error{Code: api.CodeFailed, Message: "not all has come back from the backup: " + strings.Join(failures, "; "),
+		return &api.Error{Code: api.CodeFailed, Message: "not everything was recovered from the backup: " + strings.Join(failures, "; "),
 			Hint: "The cluster keeps trying. Fix the cause, and repeat the command to check the result. See \"Recover a site\" in docs/guides/BACKUP.md."}
 	case r.dryRun:
 		return nil
@@ -166,7 +166,7 @@ func renderRecoveredSystem(w io.Writer, sys api.RecoveredSystem, now time.Time, 
 	case api.RecoveryRefuse:
 		fmt.Fprintf(w, "%s: %s\n", p.red("is left out"), oneLine(sys.Reason))
 	case api.RecoveryResume:
-		fmt.Fprintln(w, "has come from this backup already. Only the data that is still missing is fetched.")
+		fmt.Fprintln(w, "has been recovered from this backup already. Only the data that is still missing is fetched.")
 	case api.RecoveryCreate:
 		fmt.Fprintf(w, "comes back, with %s:\n%s", count(sys.Secrets, "secret"), renderRecoveredServices(sys.Services, now, p, width))
 	}

@@ -48,7 +48,7 @@ func shortfalls(sys api.RecoveredSystem) []string {
 		case s.CannotCommit:
 			text += " cannot commit transactions"
 		case s.Stopped && (s.NoData || s.Snapshot != nil && s.Snapshot.Verdict == string(state.VerdictBad)):
-			text += " has no sound data in the backup, and is stopped"
+			text += " has no usable data in the backup, and is stopped"
 		default:
 			continue
 		}

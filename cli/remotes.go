@@ -167,7 +167,7 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 			case writable || cmd.Flags().Changed("read-only"):
 				f.req.ReadOnly = &f.readOnly
 			case !login && !slices.ContainsFunc([]string{"url", "keep", "lock", "limit-rate", "recovery-key-file"}, cmd.Flags().Changed):
-				return usagef("To change the credentials, add --login. See isonomia backup remote set --help.", "no flag says what to change about the remote")
+				return usagef("To change the credentials, add --login. See isonomia backup remote set --help.", "nothing to change: give a flag for at least one setting of the remote")
 			}
 			if login && url == "" {
 				if url, err = remoteURL(cmd.Context(), client, args[0]); err != nil {

@@ -73,7 +73,7 @@ func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
 		c.sayf("The report of lost writes is dismissed. Nothing was deleted.")
 		return
 	case found.Whole:
-		c.sayf("Single files of this kind of data cannot be brought back. To load the whole saved copy elsewhere: isonomia snapshots export %s", snapshot)
+		c.sayf("This kind of data cannot be brought back file by file. To load the whole saved copy elsewhere: isonomia snapshots export %s", snapshot)
 	case found.Generation != 0:
 		c.saySalvagedFiles(snapshot, found)
 	}

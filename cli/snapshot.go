@@ -412,7 +412,7 @@ func sayRestored(c *console, done api.Restored) {
 		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))
 	}
 	if done.Omitted != "" {
-		c.sayf("All tables are back, but the following could not be rebuilt from them: %s. Fix the cause, and rebuild what is missing.", oneLine(done.Omitted))
+		c.sayf("All tables are restored, but the following could not be rebuilt from them: %s. Fix the cause, and rebuild what is missing.", oneLine(done.Omitted))
 	}
 	if done.SetAside != "" {
 		c.sayf("Damaged data that is in no snapshot was set aside as %s. It is kept until you run isonomia gc --strays.", oneLine(done.SetAside))

@@ -22,7 +22,7 @@ func (c *console) stale() (asOf time.Time, stale bool) {
 // nothing returns the sentence for an empty list. A node without a leader cannot be sure of it.
 func (c *console) nothing(sentence string) string {
 	if _, stale := c.stale(); stale {
-		return "This node knows of none, but cannot be sure while the cluster has no leader.\n"
+		return "This node has nothing to list, but it cannot be sure that its information is current while the cluster has no leader.\n"
 	}
 	return sentence
 }

@@ -153,7 +153,7 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 	}
 	switch choice {
 	case refuseAsAmbiguous:
-		return usagef("add --system "+here+" or --system default", "which system is meant? The project or model in this directory is %s, and the system default is in use too", here)
+		return usagef("add --system "+here+" or --system default", "which system is meant? The project or model in this directory is %s, but the system named default is also in use", here)
 	case keepDefault:
 		c.note(fmt.Sprintf("using system default; for the system of this directory, add --system %s", here))
 		return nil

@@ -87,7 +87,7 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
 	copies, known := u.copiesInCluster(ctx, r)
 	if !known {
-		u.sayf("No cluster can tell whether a copy of this data exists anywhere else.")
+		u.sayf("The cluster cannot be asked, so it is unknown whether a copy of this data exists anywhere else.")
 		return
 	}
 	goes := func(x api.DataCopy) bool { return x.Node == r.Node && x.Only && (r.Last || x.Kind == api.CopyOld) }

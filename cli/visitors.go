@@ -42,7 +42,7 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 	for _, in := range all {
 		for _, n := range in.Nodes {
 			if final = final && !n.Unbound; n.Unbound {
-				lines = append(lines, fmt.Sprintf("Visitors of %s may not be served at %s: %s.", in.Hosts[0], n.Name, n.Fault))
+				lines = append(lines, fmt.Sprintf("Clients of %s may not be served at %s: %s.", in.Hosts[0], n.Name, n.Fault))
 			}
 		}
 		for _, loss := range in.Losses {

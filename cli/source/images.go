@@ -35,7 +35,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 	notes = append(notes, volumeNotes(svc, said)...)
 	if len(said.Ports) > 0 && len(svc.Ports) == 0 && !svc.IsContainer() { // its system reaches every port of a container
 		number, _, _ := strings.Cut(said.Ports[0], "/")
-		notes = append(notes, fmt.Sprintf("nobody can call service %s, although its image listens on port %s: add port \"main\" { to = %s } to give the service an address", svc.Name, number, number))
+		notes = append(notes, fmt.Sprintf("no client can connect to service %s, although its image listens on port %s: add port \"main\" { to = %s } to give the service an address", svc.Name, number, number))
 	}
 	return notes
 }

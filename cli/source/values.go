@@ -80,7 +80,7 @@ func addFile(src state.Source, path string) (string, error) {
 	}
 	if !config.IsVarsFile(as) {
 		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: the name of a file with variable values must end in .vars.hcl or .vars.hcl.json", path),
-			Hint: "Rename the file. The suffix keeps it from being read as part of the model."}
+			Hint: "Rename the file. The required suffix prevents the file from being read as part of the model."}
 	}
 	raw, err := readFile(path, room(src))
 	if err != nil {

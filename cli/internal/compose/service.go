@@ -122,7 +122,7 @@ func (t *translator) instances(s *service) {
 	if s.placement.has("instances") {
 		at = s.placement.at.in("instances")
 		if nodes, _ = typed(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
-			t.fail(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "instances does not fit %d replicas: every node must run the same number of them", total)
+			t.fail(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "the instances setting does not fit %d replicas: every node must run the same number of replicas", total)
 			return
 		}
 	}

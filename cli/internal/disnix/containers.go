@@ -65,7 +65,7 @@ func (c *converter) nodeContainers(t *target) (text string) {
 		settings = c.known(t.name, typ, settings)
 		for name, value := range sorted(settings) {
 			if isSecret(name, value) {
-				c.note(Changed, t.name, "%s is a setting of each %s on this node, because a node block cannot have secrets", name, typ)
+				c.note(Changed, t.name, "%s is now set in each service of type %s on this node, because a node block cannot have secrets", name, typ)
 				delete(settings, name)
 			}
 		}
@@ -103,7 +103,7 @@ func (c *converter) settings(s *service, typ string) map[string]string {
 	first := s.mappings[0]
 	for _, m := range s.mappings[1:] {
 		if !maps.Equal(of(m), of(first)) {
-			c.note(ToDo, s.name, "the service got the settings of %s on %s, but the settings of %s on %s differ. Split it into two services", first.container, first.target.name, m.container, m.target.name)
+			c.note(ToDo, s.name, "the service got the settings of %s on %s, but the settings of %s on %s differ. Split the service into two services", first.container, first.target.name, m.container, m.target.name)
 		}
 	}
 	owner := first.target.name

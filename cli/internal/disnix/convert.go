@@ -142,7 +142,7 @@ func (c *converter) noteTheRest(root *element) {
 	c.note(ToDo, "targets", "name each node as in infrastructure.hcl (isonomia agent --name), or change the names in the model")
 	for resource, r := range sorted(c.numbers) {
 		if !isPorts(resource) || len(r.Assigned) == 0 {
-			c.note(LeftOut, "ids", "the numbers of %s: isonomia ids import converts them", resource)
+			c.note(LeftOut, "ids", "the numbers that are assigned for the resource %s. Convert them with isonomia ids import", resource)
 			continue
 		}
 		for was := range sorted(r.Assigned) {

@@ -219,7 +219,7 @@ func (c *converter) fileset(s *service) (form, error) {
 			link = path.Clean(arg)
 		case "mkdir":
 			if dirs = append(dirs, arg); path.IsAbs(arg) || strings.Contains(arg, " ") {
-				return f, fmt.Errorf("the fileset's directory %q is absolute or has a space", arg)
+				return f, fmt.Errorf("the fileset's directory %q is an absolute path or contains a space", arg)
 			}
 		case "target":
 			top, alike := strings.CutSuffix(link, path.Join("/", arg, path.Base(link)))

@@ -90,11 +90,11 @@ func (c *converter) formOf(s *service) form {
 func (c *converter) withModule(s *service) form {
 	needs := "isonomia agent --allow-root"
 	if s.module != types.Wrapper {
-		needs += " and Dysnomia's module " + s.module + ". A server that the module hands the package to does not see the closure at /nix/store"
+		needs += " and Dysnomia's module " + s.module + ". If the module passes the package to a server, that server cannot see the package's Nix closure at /nix/store"
 	}
 	c.note(ToDo, s.name, "its nodes need %s", needs)
 	if component := storepath.Name(s.pkg); component != s.name && s.module != types.Wrapper {
-		c.note(Changed, s.name, "the service's module names its database, if any, after the service, so clients and snapshots that use the name %s must change", component)
+		c.note(Changed, s.name, "if the service's module creates a database, the database is now named after the service. Update clients and snapshots that use the old name %s", component)
 	}
 	return form{typ: types.Dysnomia, settings: map[string]string{types.DysnomiaModule.String(): s.module}}
 }

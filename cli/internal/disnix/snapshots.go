@@ -98,7 +98,7 @@ func (s Snapshot) For(typ string) (Archive, error) {
 		if typ == types.Dysnomia || typ == types.Process {
 			return a, nil
 		}
-		return a, fmt.Errorf("the snapshot has %s, which a service of type %s cannot load", entries[0].Name(), typ)
+		return a, fmt.Errorf("the snapshot contains %s, which a service of type %s cannot load", entries[0].Name(), typ)
 	}
 	a.file, a.name = payload.theirs, payload.ours
 	if a.size, err = a.unpack(io.Discard); err == nil && a.size == 0 { // Dysnomia does not notice if pg_dump fails

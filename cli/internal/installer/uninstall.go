@@ -101,7 +101,7 @@ func whyKeep(dir string) string {
 	case err != nil:
 		return err.Error()
 	case slices.Contains(sharedDirs, dir) || filepath.Dir(dir) == "/home":
-		return "the directory is not used by Isonomia alone"
+		return "other programs or users may also keep files in the directory"
 	case !exists(filepath.Join(dir, "node.key")):
 		return "the directory has no node.key, so it may not be a node's data directory"
 	case exists(filepath.Join(dir, "recovery.key")):

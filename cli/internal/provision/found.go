@@ -84,7 +84,7 @@ func (a *adding) fetchKey(ctx context.Context, m *machine) error {
 		return err == nil || Explain(err).Code == api.CodeUsage
 	})
 	if err != nil && Explain(err).Code == api.CodeUsage {
-		a.warn(m, "the recovery key on the node and in "+file+" has been replaced meanwhile by a newer key")
+		a.warn(m, "the recovery key on the node and in "+file+" is out of date: the cluster now has a newer recovery key")
 		return nil
 	}
 	if err != nil {

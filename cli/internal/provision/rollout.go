@@ -47,7 +47,7 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 		}
 	}
 	if unknown != nil {
-		return nil, usagef("name the machines once, and their SSH addresses are remembered: isonomia node upgrade USER@HOST...", "no SSH address is known for %s", strings.Join(unknown, ", "))
+		return nil, usagef("give the SSH addresses once, and this computer remembers them: isonomia node upgrade USER@HOST...", "no SSH address is known for %s", strings.Join(unknown, ", "))
 	}
 	return targets, nil
 }

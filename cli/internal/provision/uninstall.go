@@ -90,7 +90,7 @@ func planRemoval(m *machine, c cluster, deleteData bool) (Removal, error) {
 	case f.ByHand:
 		return r, Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
 	case deleteData && f.KeepData != "":
-		return r, Failf("correct that, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
+		return r, Failf("fix the cause, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
 	case f.Cluster == "" || f.Left || self >= 0 && gone(c.members[self]):
 	case self < 0 && (f.Runs || f.Enabled):
 		return r, Failf("log in to that cluster; or, to uninstall without leaving the cluster properly, run systemctl disable --now isonomia on the machine, and repeat this command",
