@@ -145,13 +145,13 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		if !s.At.IsZero() && !s.Deleted {
 			line += "; last used " + ago(now, s.At) + " ago"
 		}
+		if s.Deleted {
+			line += "; deleted"
+		}
 		if s.Erased {
 			line += "; no snapshot is kept"
 		} else if s.Last {
 			line += "; a last snapshot is kept"
-		}
-		if s.Deleted {
-			line += "; deleted"
 		}
 		fmt.Fprintln(w, oneLine(line))
 	}

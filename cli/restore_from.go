@@ -150,7 +150,7 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 		case err == nil:
 			req.Service, req.Generation = snap.Service, snap.Generation
 			copied = append(copied, req)
-			show.Line(oneLine(fmt.Sprintf("The copy is snapshot %d of %s (%s).", snap.Generation, req.Service, snap.Why)))
+			show.Line(oneLine(fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, req.Service, snap.Why)))
 		case len(wanted) > 1 && api.CodeOf(err) == api.CodeNotFound && explain(err).Where == req.Service:
 			show.Line(oneLine(fmt.Sprintf("%s keeps its data: %s.", req.Service, explain(err).Message)))
 		default:

@@ -406,7 +406,7 @@ func sayRestored(c *console, done api.Restored) {
 		}
 		return
 	}
-	c.sayf("%s on %s has the data of snapshot %d again (%s), now also listed as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
+	c.sayf("%s on %s has the data of snapshot %d again (%s). The list of snapshots shows the restored data as snapshot %d. The service was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
 	if done.Warning != "" {
 		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))

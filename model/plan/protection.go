@@ -92,7 +92,7 @@ func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 	case !was.Managed:
 		return nil
 	case !is.Managed:
-		return []string{"Isonomia no longer manages the service's data, and takes no snapshots of it"}
+		return []string{"the service itself no longer has managed data, so only the volumes that it mounts get snapshots"}
 	}
 	compare := func(attribute string, from, to any) {
 		if from != to {

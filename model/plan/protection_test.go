@@ -23,7 +23,7 @@ func TestPlanNamesChangesOfProtection(t *testing.T) {
 		}
 	}
 	changes := c.Plan(modeltest.Service("notes", "state { managed = false }")).Changes
-	if len(changes) != 1 || changes[0].PolicyOnly || !strings.Contains(strings.Join(changes[0].Reasons, "; "), "no longer manages") {
+	if len(changes) != 1 || changes[0].PolicyOnly || !strings.Contains(strings.Join(changes[0].Reasons, "; "), "no longer has managed data") {
 		t.Errorf("with a restart: %+v", changes)
 	}
 }

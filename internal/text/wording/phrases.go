@@ -57,6 +57,8 @@ var phrases = []struct{ stored, shown string }{
 	{"moves to another server", "before a move to another database server"},
 	{"moves onto the mirror or off it", "before a move onto or off the mirror"},
 	{"before its state was deleted", "before the service's data was deleted"},
+	{"its data were gone; this is the snapshot that it returns to", "restored because the service's data was missing"},
+	{"its data were damaged and set aside; this is the snapshot that it returns to", "restored because the service's data was damaged; the damaged data was set aside"},
 
 	// What a backup holds.
 	{"backup %s has 1 state and %s %s", "backup $1 has 1 snapshot and $2 $3"},
