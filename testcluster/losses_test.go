@@ -114,7 +114,7 @@ func TestRemovalNeverStartsEmpty_Long(t *testing.T) {
 	says(t, a.insist("exec", "--system", "default", "album", "--", "sh", "-c", `cat "$STATE_DIRECTORY/index"`), 0, "one")
 	says(t, cli(t, a.home, "restore", "--system", "default", "album", "--empty", "--yes"), ExitFailed, "whose data is lost")
 
-	awaitOutput(t, a.home, "waits: its data was lost with node "+dead.Name, "status", "--system", "bare", "--json")
+	awaitOutput(t, a.home, "waits to be started: its data was lost with node "+dead.Name, "status", "--system", "bare", "--json")
 	deployed(t, cli(t, a.home, "restore", "--system", "bare", "drafts", "--empty", "--yes"))
 	a.insist("exec", "--system", "bare", "drafts", "--", "true")
 	deployed(t, cli(t, a.home, "undeploy", "--system", "bare", "--yes")) // the invariants know one system

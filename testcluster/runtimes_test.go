@@ -128,7 +128,7 @@ printf '#!/bin/sh\necho out of order >&2; exit 1' >runc; printf '#!/bin/sh\n' >c
 
 	for _, runtime := range []string{"crun", "runc"} {
 		deployed(t, shell("rm /usr/local/sbin/"+runtime))
-		doctorSays("ran successfully with " + runtime)
+		doctorSays("run with " + runtime)
 		Await(t, "the node to say so", smokeTimeout, func() error { return p.cli("plan", p.dir).Failure() })
 		deployed(t, p.up(strings.ReplaceAll(runtimeServices, "exec ", ": "+runtime+"; exec ")))
 		p.prints("web", `as-app "echo `+runtime+` > /data/page"; cat /data/page`, runtime)

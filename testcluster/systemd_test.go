@@ -35,7 +35,7 @@ PROGRAM deploy --yes SECOND && cat /run/answer
 PROGRAM deploy --yes BROKEN; echo "broken: $?"; cat /run/answer; systemctl is-active web.service
 PROGRAM undeploy --yes; systemctl is-active web.service
 kill $pid; wait $pid`))
-	for _, want := range []string{"this node lets no service run as root", "without the right: 1\n", "\nfirst\nactive\nport 8000: 200\n", "\nsecond\n", "broken: 4\nsecond\nactive\n", "\ninactive\n"} {
+	for _, want := range []string{"the node does not allow services to run as root", "without the right: 1\n", "\nfirst\nactive\nport 8000: 200\n", "\nsecond\n", "broken: 4\nsecond\nactive\n", "\ninactive\n"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("it does not say %q: %v", want, err)
 		}

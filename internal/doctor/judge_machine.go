@@ -99,7 +99,7 @@ func (j *judge) containers(c *Containers) {
 	switch {
 	case c == nil:
 	case c.Err == nil:
-		j.addf(CodeContainers, OK, "a test container ran successfully with %s", c.Runtime)
+		j.addf(CodeContainers, OK, "a test container was run with %s", c.Runtime)
 	case c.Runtime != "":
 		j.addf(CodeContainers, Note, "containers run with %s, because %v", c.Runtime, c.Err)
 	default:

@@ -270,7 +270,7 @@ func checkName(rep *Reporter, what string, name located) bool {
 }
 
 // NameHint says which names are valid.
-const NameHint = "A name has 1 to 63 characters: a to z, 0 to 9 and hyphens. It cannot begin or end with a hyphen."
+const NameHint = "A name is 1 to 63 characters: a to z, 0 to 9 and, inside, hyphens."
 
 // nearestName turns an invalid name into a valid one, or returns "" if nobody would recognise the result.
 func nearestName(s string) string {

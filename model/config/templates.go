@@ -93,4 +93,4 @@ func (t templates) hint(diags Diagnostics) Diagnostics {
 }
 
 // TemplatesHint says how to keep the templates of a package as they are.
-const TemplatesHint = "If the package's *.tmpl files are not Isonomia templates, write templates = false in the run block."
+const TemplatesHint = "If the package's *.tmpl files are not meant for Isonomia, write templates = false in the run block."

@@ -169,13 +169,13 @@ func TestAtAndPastEachLimit(t *testing.T) {
 func TestAtAndPastEachLargeLimit_Long(t *testing.T) {
 	tryAtAndPast(t, []sized{
 		{"«" + echoWith("s§", "resources { r§ = 1 }") + `»node "n1" { properties = {«r§ = 1,»} }`, 1000, "different resources"},
-		{"locals {\n«a§ = " + strings.Repeat("-", 24) + "local.a¶\n»a§ = 1\n}", 2000, "50000 parts inside"},
+		{"locals {\n«a§ = " + strings.Repeat("-", 24) + "local.a¶\n»a§ = 1\n}", 2000, "50000 levels of nesting"},
 		{"#«x»", 4<<20 - 1, "the limit is 4194304"},
-		{"«" + echoWith("s§", "") + "»", 10_000, "uids of 70000-79999 are used up"},
+		{"«" + echoWith("s§", "") + "»", 10_000, "uids in the range 70000-79999 are used up"},
 		{manyUsers + "«" + echoWith("s§", "") + "»", 20_000, "20000 services"},
 		{manyUsers + "«" + processWith("s§", anyCommand, "") + "»", 16_384, "16384 processes"},
 		{processWith("a", `command = split("", "«x»")`, ""), 100_000, "arguments; the limit is 100000"},
-		{lengthOf("<<E\n«" + strings.Repeat("x", 49) + "\n»E\n"), 10_000, "its lines times its bytes"},
+		{lengthOf("<<E\n«" + strings.Repeat("x", 49) + "\n»E\n"), 10_000, "lines multiplied by its number of bytes"},
 		{lengthOf(`template("all")`) + "\n-- all\n«${template(\"t\")}»\n-- t\n" + strings.Repeat("x", 100<<10), 10, "1 MiB together with the templates"},
 		{lengthOf(`[«file("t"),»]`) + "\n-- t\n" + strings.Repeat("x", 1<<20), 15, "16 MB"},
 		{"«" + processWith("s§", `command = ["/x", file("t")]`, "") + "»\n-- t\n" + strings.Repeat("<", 120_000), 372, "256 MiB"},

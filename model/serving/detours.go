@@ -8,7 +8,7 @@ import (
 )
 
 // LoopAdvice follows the URL of a host whose visitors are redirected for ever.
-const LoopAdvice = "redirects to itself in an endless loop. If a CDN connects to the nodes over plain HTTP, configure the CDN to use HTTPS (at Cloudflare: Full), or list the CDN in trusted_proxies"
+const LoopAdvice = "redirects to itself for ever. If a CDN asks the nodes by plain HTTP, have it use HTTPS (at Cloudflare: Full), or list it in trusted_proxies"
 
 // Detours returns the URLs of the hosts whose visitors pass something unknown, such as a CDN, by host. It leaves out those that a
 // visit would keep awake.

@@ -154,7 +154,7 @@ func TestLayersAddUp_Long(t *testing.T) {
 			t.Errorf("%s: the overlay of %d has %q, FS %q, want %q", what, len(files.Dirs), overlay, read, c.want)
 		}
 	}
-	for entries, want := range map[string]string{"hard a ../outside": "is no file", "link a a, file a/x": "too many levels", "file a, file a/x": "is a file"} {
+	for entries, want := range map[string]string{"hard a ../outside": "is not a file", "link a a, file a/x": "too many levels", "file a, file a/x": "is a file"} {
 		if _, err := r.unpack(ImageOwners, entries); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", entries, err)
 		}
