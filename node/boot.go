@@ -208,7 +208,7 @@ func refusal(err error) error {
 	case errors.As(err, &r) && !r.Retry:
 		return fmt.Errorf("not admitted: %s", r.Message)
 	case errors.Is(err, mesh.ErrWrongCluster):
-		return fmt.Errorf("this node did not join, and did not send its token: %w; the token belongs to a cluster with another CA", err)
+		return fmt.Errorf("this node did not join, and did not send its token: the node at the join address %w (its CA differs from the CA in the token)", err)
 	}
 	return nil
 }

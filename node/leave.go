@@ -83,7 +83,7 @@ func (n *Node) rejoin(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		n.log.Info("coming back", "err", err)
+		n.log.Info("cannot rejoin the cluster yet; will try again", "err", err)
 		wait.For(ctx, time.Second)
 	}
 	for ctx.Err() == nil && n.fsm.State().Nodes.At(n.id.ID).Left {

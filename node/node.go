@@ -229,7 +229,7 @@ func (n *Node) openStore(ctx context.Context) error {
 
 func (n *Node) logClose(what string, err error) {
 	if err != nil {
-		n.log.Warn("closing", "what", what, "err", err)
+		n.log.Warn("cannot close or save a component of the agent", "what", what, "err", err)
 	}
 }
 
@@ -245,7 +245,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 			n.logClose("gossip keys", n.trust.Change(func(f *trust.File) { f.GossipKeys = keys }))
 		},
 		OnCopy: func(from string) {
-			n.emit(api.Event{Kind: "copy", Message: fmt.Sprintf("a copy of node %s was started at %s, and refused: give that machine an empty data directory and a token", n.cfg.Name, from)})
+			n.emit(api.Event{Kind: "copy", Message: fmt.Sprintf("a machine with a copy of the data directory of node %s was started at %s, and the cluster refused it: give that machine an empty data directory and a join token", n.cfg.Name, from)})
 		},
 		Tags: n.tags(), Log: n.log})
 	if twin := new(mesh.TwinError); errors.As(err, &twin) {
@@ -260,7 +260,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 	n.onClose(n.peers.Close)
 	if len(f.Join) > 0 {
 		if err := n.mesh.Rejoin(f.Join...); err != nil {
-			n.log.Warn("looking for members", "err", err)
+			n.log.Warn("cannot contact the other members of the cluster", "err", err)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func workingRuntime(cfg Config, announced map[string]string) string {
 	}
 	isNews := announced == nil || runtime != announced[state.AttrRuntime]
 	if err != nil && isNews {
-		cfg.Log.Info("tried containers", "runtime", cmp.Or(runtime, state.None), "err", err)
+		cfg.Log.Info("the test of whether this node can run containers reported an error", "runtime", cmp.Or(runtime, state.None), "err", err)
 	}
 	return runtime
 }

@@ -101,7 +101,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 		if err := a.keeper.SetAddress(ctx, w); err != nil {
 			again = true
 			if a.taken[port] != err.Error() && ctx.Err() == nil {
-				a.log.Warn("keeping an address", "port", port, "err", err)
+				a.log.Warn("cannot listen on a service's port; will try again", "port", port, "err", err)
 				a.taken[port] = err.Error()
 			}
 			continue

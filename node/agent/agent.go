@@ -340,7 +340,7 @@ func (a *Agent) observe(ctx context.Context, s *state.State) {
 			return
 		}
 		if err != nil && !errors.Is(err, errPolling) {
-			a.cfg.Log.Warn("observing instances", "type", m.typ, "err", err)
+			a.cfg.Log.Warn("cannot check which instances are running; will try again", "type", m.typ, "err", err)
 			a.retrySoon()
 		}
 		looks = append(looks, look{m.typ, running, err})
@@ -384,11 +384,11 @@ func (a *Agent) proposeClaims(ctx context.Context, c state.Claims) ([]state.Verd
 	res, err := a.cfg.Replica.Propose(ctx, c)
 	switch {
 	case err != nil:
-		a.cfg.Log.Warn("claiming: no answer", "instances", len(c.Items), "err", err)
+		a.cfg.Log.Warn("the cluster did not answer this node's request to start or change instances; will try again", "instances", len(c.Items), "err", err)
 		a.retrySoon()
 		return nil, 0
 	case res[0].Code != state.OK:
-		a.cfg.Log.Info("claims refused", "reason", res[0].Message)
+		a.cfg.Log.Info("the cluster refused this node's request to start or change instances", "reason", res[0].Message)
 		return nil, 0
 	}
 	return res[0].Verdicts, res[0].Index

@@ -57,7 +57,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("snapshot of %s before deploying generation %d: %w", used.Service, g.Number, err)
+			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, g.Number, err)
 		}
 	}
 	return a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
@@ -73,7 +73,7 @@ func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.In
 		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
 		err := a.saveBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
 		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
-			return fmt.Errorf("snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
+			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
 		} else if err != nil { // if its data are migrated or moved, they are saved for that
 			a.warnOfNoSnapshot(s, r, used, err)
 		}

@@ -95,7 +95,7 @@ func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, 
 		err = res[0].Err()
 	}
 	if err != nil && ctx.Err() == nil {
-		c.cfg.Log.Warn("recording a verification", "service", snap.Service, "generation", snap.Generation, "err", err)
+		c.cfg.Log.Warn("cannot record the result of a snapshot's verification", "service", snap.Service, "generation", snap.Generation, "err", err)
 	}
 }
 

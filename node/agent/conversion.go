@@ -93,7 +93,7 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 		return err
 	}
 	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
-		return fmt.Errorf("take over the data of %s: %w", from.Spec.Service, err)
+		return fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)
 	}
 	if savesSource(s, r, from) {
 		a.saveSource(ctx, s, from)
@@ -107,7 +107,7 @@ func (a *Agent) AsVolume(ctx context.Context, s *state.State, volume state.Insta
 	err := context.Canceled
 	a.withScratch(ctx, func() { d, err = a.instances.recoverIntoVolume(ctx, s, volume, from) })
 	if err != nil {
-		return from, fmt.Errorf("convert for volume %s a snapshot of the replicated PostgreSQL server (%s): %w", volume.Service, from.Why, err)
+		return from, fmt.Errorf("cannot convert a snapshot of the replicated PostgreSQL server (%s) into files for volume %s: %w", from.Why, volume.Service, err)
 	}
 	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // as in Extract
 	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)

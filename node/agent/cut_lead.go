@@ -126,7 +126,7 @@ func (a *Agent) askCut(ctx context.Context, s *state.State, node string, b *barr
 	}
 	if isRefusal := errors.As(err, new(*api.Error)); err != nil && !isRefusal {
 		a.cfg.Log.Info("a node did not respond to the request for a snapshot group", "node", s.NodeName(node), "err", err)
-		err = errors.New("that node does not answer")
+		err = fmt.Errorf("node %s does not answer the request for a snapshot", s.NodeName(node))
 	}
 	all := cutOutcomes{}
 	for _, part := range q.Parts {

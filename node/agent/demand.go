@@ -135,7 +135,7 @@ func (a *Agent) wornBy(ctx context.Context, r state.Instance) string {
 	}
 	if most := r.OnDemand.MaxMemory; most > 0 && start != "" {
 		if has, err := a.cfg.Keeper.Memory(ctx, start); err == nil && has > most {
-			return fmt.Sprintf("the instance uses %d MiB of memory, more than its limit of %d", has>>20, most>>20)
+			return fmt.Sprintf("the instance uses %d MiB of memory, more than its limit of %d MiB", has>>20, most>>20)
 		}
 	}
 	return ""

@@ -24,10 +24,10 @@ func (a *Agent) Extract(ctx context.Context, s *state.State, server, database st
 		}
 	})
 	if errors.As(err, new(*activate.LostError)) {
-		return from, &api.Error{Code: api.CodeNotFound, Where: database.Service, Message: fmt.Sprintf("the database of %s is not in %s %s", database.Service, server.Service, from.Why)}
+		return from, &api.Error{Code: api.CodeNotFound, Where: database.Service, Message: fmt.Sprintf("the database of service %s is not in the snapshot of database server %s (%s)", database.Service, server.Service, from.Why)}
 	}
 	if err != nil {
-		return from, fmt.Errorf("take %s out of %s %s: %w", database.Service, server.Service, from.Why, err)
+		return from, fmt.Errorf("cannot extract the database of service %s from the snapshot of database server %s (%s): %w", database.Service, server.Service, from.Why, err)
 	}
 	// As a stray it does not pass for the newest data, and a worker may add it. The target lets it expire.
 	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, cmp.Or(from.Archive.Target, from.At)

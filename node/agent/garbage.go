@@ -323,7 +323,7 @@ func (g *Garbage) lastSnapshot(ctx context.Context, s *state.State, t data.Targe
 		_, _, err = g.catalogue.Add(ctx, d.Snapshot, false)
 	}
 	if err != nil {
-		return "", fmt.Errorf("take a last snapshot: %w", err)
+		return "", fmt.Errorf("cannot take a last snapshot: %w", err)
 	}
 	return d.Snapshot.ID, nil
 }

@@ -302,7 +302,7 @@ func (i *instances) sweep(ctx context.Context) {
 	}
 	stages, _ := filepath.Glob(i.dir.stage("[^.]*", "*")) // verifyDue empties .scratch
 	for _, dir := range stages {
-		warn("emptying a stage", data.Stage(dir).Sweep())
+		warn("cannot delete the temporary files of a snapshot or a restore", data.Stage(dir).Sweep())
 	}
 	running := map[string]bool{}
 	for _, m := range i.modules {
@@ -454,7 +454,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		l, err = i.load(ctx, s, r, snap)
 	}
 	if err != nil && (l.Replaced || stage.InPlace()) {
-		return fmt.Errorf("finish restoring snapshot %d of %s: %w", snap.Generation, r.Service, err)
+		return fmt.Errorf("cannot finish restoring snapshot %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err != nil { // the previous data are better than none
 		i.cfg.emit("restore-failed", r.InstanceSpec, "snapshot %d: an interrupted restore cannot be finished, so the service keeps its previous data: %v", snap.Generation, err)

@@ -49,7 +49,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died (the process that supervises this node's services), and the services with it; starting them again"})
 		}
 		if err := a.cfg.StartKeeper(ctx); err != nil {
-			a.cfg.Log.Error("starting a keeper", "err", err)
+			a.cfg.Log.Error("cannot start the keeper process, which supervises services; will try again", "err", err)
 			wait.For(ctx, time.Second)
 		}
 	}

@@ -172,7 +172,7 @@ func (a *Agent) renewWhileNeeded(ctx context.Context) {
 		next := time.Now().Add(reconcile.LeaseEvery) // the lease, too, counts from the request
 		if err := a.renewLease(ctx); err != nil {
 			if next = time.Now().Add(leasePause); a.lease.failed(err) {
-				a.cfg.Log.Info("renewing the lease", "err", err)
+				a.cfg.Log.Info("cannot renew this node's lease; will try again", "err", err)
 			}
 		}
 		wait.Until(ctx, next)

@@ -132,7 +132,7 @@ func (l *UpgradeLocks) lock(ctx context.Context, s *state.State, old state.Insta
 	if ctx.Err() == nil && !errors.Is(err, errLate) { // a lock that was cut off may be half done
 		l.forget(old.Key)
 	}
-	return &api.Error{Code: api.CodeConflict, Message: "the service may not be replaced now: " + err.Error()}
+	return &api.Error{Code: api.CodeConflict, Message: "the service may not be replaced now, because its running instance could not be locked for the update: " + err.Error()}
 }
 
 // awaitRun waits for the process of a job to end. The agent loop ends one that takes longer than its model allows.

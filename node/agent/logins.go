@@ -122,7 +122,7 @@ func (l *Logins) await(ctx context.Context, s *state.State, r state.Instance) er
 				wait.For(ctx, 200*time.Millisecond)
 			}
 			if err != nil {
-				l.cfg.Log.Warn("awaiting a login", "service", r.Service, "database", database, "err", err)
+				l.cfg.Log.Warn("cannot confirm that the service's database login is ready", "service", r.Service, "database", database, "err", err)
 			}
 		}
 	}

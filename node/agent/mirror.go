@@ -118,5 +118,5 @@ func (a *Agent) handOverMirror(ctx context.Context, s *state.State, r state.Inst
 
 // Shell refuses: the disk has no user of its own.
 func (mirrorModule) Shell(in activate.Instance) (runner.Command, error) {
-	return runner.Command{}, fmt.Errorf("%s is only a disk: run the command in a service that has data on it", in.Service)
+	return runner.Command{}, fmt.Errorf("%s is a mirrored disk, and cannot run commands: run the command in a service that keeps its data on that disk", in.Service)
 }

@@ -29,7 +29,7 @@ import (
 func (i *instances) forgetMirrored(system string) {
 	for _, m := range i.modules {
 		if err := registry.Open(i.dir.module(m.typ)).ForgetIn(i.dir.mirrored(system, "")); err != nil {
-			i.cfg.Log.Warn("removing old marks", "system", system, "type", m.typ, "err", err)
+			i.cfg.Log.Warn("cannot delete this node's outdated records of the data on a mirrored disk", "system", system, "type", m.typ, "err", err)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (i *instances) sweepMirrored(system string) {
 			continue
 		}
 		if err := i.cfg.States.SweepStage(data.Stage(dir)); err != nil {
-			i.cfg.Log.Debug("emptying a stage", "err", err)
+			i.cfg.Log.Debug("cannot delete the temporary files of a snapshot or a restore", "err", err)
 		}
 	}
 }

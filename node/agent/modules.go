@@ -262,7 +262,7 @@ func (all modules) watch(ctx context.Context, log *slog.Logger, wake func()) {
 			for ctx.Err() == nil {
 				err := m.Watch(ctx, changed)
 				if ctx.Err() == nil {
-					log.Warn("watching instances", "type", m.typ, "err", err)
+					log.Warn("cannot watch instances for changes; will try again", "type", m.typ, "err", err)
 					wait.For(ctx, time.Second)
 				}
 			}

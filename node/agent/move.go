@@ -57,10 +57,12 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 			if disk.IsFull(err) {
 				return fmt.Errorf("there is no room for the state of %s on %s: %w", r.Service, a.cfg.Name, err)
 			}
-			a.cfg.Log.Info("no warm copy", "service", r.Service, "from", s.NodeName(c.Node), "round", round+1, "err", err)
+			a.cfg.Log.Info("no warm copy", "service", r.Service, "from", s.NodeName(c.Node), "round", round+1, "err", err,
+				"detail", "the service's data could not be copied to this node in advance of its move")
 			return nil
 		}
-		a.cfg.Log.Info("warm copy", "service", r.Service, "from", s.NodeName(c.Node), "round", round+1, "new bytes", fresh)
+		a.cfg.Log.Info("warm copy", "service", r.Service, "from", s.NodeName(c.Node), "round", round+1, "new bytes", fresh,
+			"detail", "the running service's data was copied to this node in advance of its move")
 		if fresh < warmEnough || fresh > last/2 {
 			return nil
 		}
@@ -171,7 +173,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	} else {
 		snap.Why = reconcile.WhySaved(s, r).Snapshot + d.Damage
 		if len(d.Left) > 0 && state.MustMove(s, r.InstanceSpec) {
-			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data moves without %.500s", strings.Join(d.Left, ", "))
+			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data is moved to another node, but the following is left out: %.500s", strings.Join(d.Left, ", "))
 		}
 		a.cfg.emit("saved", r.InstanceSpec, "a snapshot of %d bytes in %d files, which added %d bytes to the snapshot store, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
@@ -265,7 +267,7 @@ func (a *Agent) stateFailed(ctx context.Context, r state.Instance, f reconcile.F
 	if errors.As(err, new(*statedir.InUseError)) {
 		f.Attempts = reconcile.StartAttempts // it had its time, and the service is down meanwhile
 	}
-	a.cfg.Log.Warn("moving state", "service", r.Service, "reason", f.Reason)
+	a.cfg.Log.Warn("cannot save or restore a service's data", "service", r.Service, "reason", f.Reason)
 	a.cfg.emit("state-failed", r.InstanceSpec, "%s", f.Reason)
 	a.own.fail(r, f)
 }

@@ -162,7 +162,7 @@ func isEmptyMember(t data.Target) bool {
 func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth, why string) error {
 	d, err := g.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
 	if err != nil {
-		return fmt.Errorf("take a snapshot of old data that may exist only on this node: %w", err)
+		return fmt.Errorf("cannot take a snapshot of old data that may exist only on this node: %w", err)
 	}
 	d.Snapshot.Worth = worth
 	return g.addStray(ctx, s, t, d, why)
@@ -182,7 +182,7 @@ func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d
 	}
 	snap, _, err := g.catalogue.Add(ctx, d.Snapshot, true)
 	if err != nil {
-		return fmt.Errorf("keep a snapshot of old data that exists only on this node: %w", err)
+		return fmt.Errorf("cannot record a snapshot of old data that exists only on this node: %w", err)
 	}
 	g.cfg.emit("stray", t.Spec, "the service's old copy on this node contained data that was in no snapshot: that data is kept as snapshot %d", snap.Generation)
 	return g.settleLossBy(ctx, s, t, snap.ID)

@@ -62,7 +62,7 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	}
 	defer func() {
 		if err := i.oneOffs.programs.Stop(context.WithoutCancel(ctx), in); err != nil {
-			a.cfg.Log.Warn("ending a one-off instance", "service", r.Service, "err", err)
+			a.cfg.Log.Warn("cannot stop the temporary instance of a one-off command", "service", r.Service, "err", err)
 		}
 		i.oneOffs.remove(o)
 	}()

@@ -143,7 +143,7 @@ func (i *instances) guardAll() {
 	for _, e := range entries {
 		if e.IsDir() && e.Name()[0] != '.' {
 			if err := i.guard(e.Name()); err != nil {
-				i.cfg.Log.Warn("guarding a package", "err", err)
+				i.cfg.Log.Warn("cannot set the access permissions of a package's files", "err", err)
 			}
 		}
 	}

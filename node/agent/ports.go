@@ -134,7 +134,7 @@ func (a *Agent) awaitPorts(ctx context.Context, s *state.State, r state.Instance
 			}
 			continue
 		case v.Fails && rule == health.PortsRequired:
-			return worse{fmt.Errorf("not ready within %v: %s%s; if that is intended, remove the port; if it only needs more time, increase start_deadline", v.Patience, v.Why, work.outcome())}
+			return worse{fmt.Errorf("not ready within %v: %s%s; if the service is not meant to listen there, remove the port; if the service only needs more time, increase start_deadline", v.Patience, v.Why, work.outcome())}
 		}
 		if isLastLook := !r.Trial || r.Phase == state.Active; isLastLook && rule != health.PortsAwaited {
 			i.warnOfPorts(r, before, v.Why)

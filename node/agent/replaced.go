@@ -81,7 +81,7 @@ func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Insta
 		_, err = a.instances.load(ctx, s, r, by)
 	}
 	if err != nil {
-		return d, fmt.Errorf("replace the data with snapshot %d: %w", by.Generation, err)
+		return d, fmt.Errorf("cannot replace the data with snapshot %d: %w", by.Generation, err)
 	}
 	if names := a.SetAside(ctx, r); d.Damage != "" && names != "" {
 		a.cfg.emit(api.EventSetAside, r.InstanceSpec, "the service's damaged data is kept as %s", names)

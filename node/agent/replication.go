@@ -105,7 +105,7 @@ func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
 	defer i.replication.Exclude(r.CustodyKey())()
 	s := i.cfg.Replica.State()
 	if slices.Contains(s.Replication.At(r.CustodyKey()).Nodes(), i.cfg.Node) && reconcile.MayFollow(s, r.CustodyKey(), i.cfg.Node) {
-		return fmt.Errorf("%s has become a replica of %s", i.cfg.Name, r.Service)
+		return fmt.Errorf("%s has become a replica of %s in the meantime, and so cannot act as its primary", i.cfg.Name, r.Service)
 	}
 	return work()
 }

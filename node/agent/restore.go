@@ -104,7 +104,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 		before, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	}
 	if err != nil {
-		return state.Snapshot{}, 0, fmt.Errorf("snapshot before the restore: %w", err)
+		return state.Snapshot{}, 0, fmt.Errorf("cannot take a snapshot of the current data before the restore: %w", err)
 	}
 	stage := a.instances.stage(r.InstanceSpec)
 	if err := stage.BeginRestoreIn(restoreEpoch(s, r), snap); err != nil {

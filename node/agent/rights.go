@@ -73,7 +73,7 @@ func checkID(allowed rights.Allowed, id int) error {
 	if whose == "" && id >= firstFreeID && id != parked.UID && id != handoff.UID && id != os.Getegid() {
 		return nil
 	}
-	return fmt.Errorf("the service's user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
+	return fmt.Errorf("the service's user id %d belongs to %s on this node: choose another range of user ids in the model's 'ids \"uids\"' block (or run isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
 }
 
 // fileVersion differs after a file was written to or replaced.

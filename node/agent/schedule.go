@@ -106,8 +106,8 @@ func (a *Agent) takeDue(ctx context.Context, s *state.State, r state.Instance, d
 	if err == nil || ctx.Err() != nil || errors.As(err, new(ChangingError)) {
 		return nil
 	}
-	a.cfg.Log.Warn("snapshot by schedule", "service", r.Service, "err", err)
-	a.cfg.emit("state-failed", r.InstanceSpec, "snapshot by schedule: %v", err)
+	a.cfg.Log.Warn("cannot take a scheduled snapshot", "service", r.Service, "err", err)
+	a.cfg.emit("state-failed", r.InstanceSpec, "cannot take a scheduled snapshot: %v", err)
 	pause := retryFailed
 	if errors.Is(err, activate.ErrBusy) {
 		pause = retryBusy

@@ -82,7 +82,7 @@ func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 	}
 	full := disk.IsFull(err) // a node with the package may come back, but a full disk stays full
 	if attempt := a.own.fetched(tree, err, full || errors.Is(err, rootfs.ErrUnusable)); err != nil {
-		a.cfg.Log.Warn("fetching a package", "package", tree, "attempt", attempt, "err", err)
+		a.cfg.Log.Warn("cannot fetch a package (a service's image or files)", "package", tree, "attempt", attempt, "err", err)
 	}
 }
 
@@ -91,7 +91,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 	if err := a.runHooks(ctx, a.prepareHooks(), s, r); err == nil {
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: a.instances.sharesFiles(s, r.InstanceSpec)})
 	} else if ctx.Err() == nil {
-		a.cfg.Log.Warn("preparing", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
+		a.cfg.Log.Warn("cannot prepare a service for its start", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
 		a.strangers.meet(err)
 		f := reconcile.Failure{Claim: r.Claim, Reason: err.Error()}
 		if errors.As(err, &stays{}) {
@@ -139,7 +139,7 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	}
 	reason, output := describe(err)
 	reason, output = a.instances.withoutSecrets(a.cfg.Replica.State(), r.InstanceSpec, reason), a.instances.withoutSecrets(a.cfg.Replica.State(), r.InstanceSpec, output)
-	a.cfg.Log.Warn("starting", "service", r.Service, "reason", reason)
+	a.cfg.Log.Warn("cannot start a service", "service", r.Service, "reason", reason)
 	a.cfg.emit("start-failed", r.InstanceSpec, "%s", reason)
 	f := reconcile.Failure{Claim: r.Claim, Reason: reason, Output: output}
 	if exited := new(activate.ExitedError); errors.As(err, &exited) {
@@ -175,7 +175,7 @@ const stopRetry = time.Second
 func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
 	defer a.drain(ctx, r)()
 	if err := a.instances.stopInPlace(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
-		a.cfg.Log.Warn("stopping", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot stop a service; will try again", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
 		return
 	}
@@ -196,7 +196,7 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 	f.Output, reason = a.instances.withoutSecrets(s, r.InstanceSpec, f.Output), a.instances.withoutSecrets(s, r.InstanceSpec, reason)
 	in.Stays = r.Phase == state.Saving // that was waited for
 	if err := a.instances.stopInPlace(ctx, in); err != nil {
-		a.cfg.Log.Warn("stopping what failed", "service", r.Service, "err", err)
+		a.cfg.Log.Warn("cannot stop a failed instance of a service; will try again", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
 		return
 	}
@@ -220,7 +220,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	}
 	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "stopping a process that should not be running: " + st.Reason})
 	if err := a.instances.stop(ctx, unwanted(inst)); err != nil {
-		a.cfg.Log.Warn("ending a process", "instance", st.Instance, "err", err)
+		a.cfg.Log.Warn("cannot stop a process that should not be running; will try again", "instance", st.Instance, "err", err)
 		wait.For(ctx, stopRetry)
 	}
 }
@@ -248,13 +248,13 @@ func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) 
 	index, verdict, err := a.batch.Send(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {
-			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)
+			a.cfg.Log.Warn("cannot report an instance's phase to the cluster; will try again", "service", r.Service, "phase", rep.Phase, "err", err)
 			a.retrySoon()
 		}
 		return
 	}
 	if verdict.Code != state.OK {
-		a.cfg.Log.Info("report not taken", "service", r.Service, "phase", rep.Phase, "reason", verdict.Reason)
+		a.cfg.Log.Info("the cluster rejected this node's report of an instance's phase", "service", r.Service, "phase", rep.Phase, "reason", verdict.Reason)
 	}
 	awaitIndex(ctx, a.cfg.Replica, index)
 }

@@ -51,5 +51,5 @@ func (g *Garbage) findStopped(ctx context.Context, component string) (data.Targe
 			}
 		}
 	}
-	return data.Target{}, errors.Join(fmt.Errorf("%s cannot find the data", g.cfg.Name), failures)
+	return data.Target{}, errors.Join(fmt.Errorf("node %s cannot find the data of an undeployed service on its disk", g.cfg.Name), failures)
 }

@@ -257,6 +257,6 @@ func (d *Store) readFacts(ctx context.Context, stage Stage, root string) (map[st
 
 func (d *Store) discard(dir string) {
 	if err := os.RemoveAll(dir); err != nil {
-		d.cfg.Log.Warn("emptying a stage", "err", err)
+		d.cfg.Log.Warn("cannot delete the temporary files of a snapshot or a restore", "err", err)
 	}
 }

@@ -146,7 +146,7 @@ func (d *Store) blameRemote(snap state.Snapshot, err error) error {
 		return RemoteError{fmt.Errorf("%s: %w", failed.Source, failed.Err)}
 	}
 	if errors.Is(err, snapshotstore.ErrMissing) {
-		return fmt.Errorf("%s: the snapshot is damaged on that remote; isonomia backup run uploads again the parts that the service's files still contain: %w", plan.RemoteLabel(d.remotes.Holding(snap)), err)
+		return fmt.Errorf("%s: the snapshot is damaged on that remote (%w); run 'isonomia backup run' to upload the missing parts again, if the service's files still contain them", plan.RemoteLabel(d.remotes.Holding(snap)), err)
 	}
 	return err
 }
@@ -205,7 +205,7 @@ func (d *Store) Record(ctx context.Context, snap state.Snapshot, add func() erro
 	if _, unsent := d.unsent.LoadAndDelete(snap.ID); unsent && snap.Remote != "" {
 		if _, err := d.remotes.Deposit(ctx, snap, false); err != nil {
 			d.Settle(snap)
-			return fmt.Errorf("send the last changes of %s to %w", snap.Service, err)
+			return fmt.Errorf("cannot send the last changes of %s to %w", snap.Service, err)
 		}
 	}
 	err := add()
