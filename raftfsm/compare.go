@@ -167,7 +167,7 @@ func (c *comparison) arbitrate(ctx context.Context, s *state.State) error {
 			return &DivergedError{Index: s.Index, Server: has[sum]}
 		}
 	}
-	c.n.log.Error("raft servers disagree about the cluster state", "at", s.Index, "voters", voters, "agree with this one", count[own])
+	c.n.log.Error("raft servers disagree about the cluster state", "log_entry", s.Index, "voters", voters, "voters_agreeing_with_this_server", count[own])
 	return nil
 }
 

@@ -372,7 +372,7 @@ func (f *feed) check(s *state.State) error {
 }
 
 func (f *feed) checkpoint(s *state.State) error {
-	f.n.log.Info("sending a full checkpoint of the cluster state to a follower node", "node", f.to.id, "has", f.at, "gets", s.Index)
+	f.n.log.Info("sending a full checkpoint of the cluster state to a follower node", "node", f.to.id, "follower_at_entry", f.at, "checkpoint_at_entry", s.Index)
 	w := bufio.NewWriterSize(chunks{f.w}, chunkBytes)
 	err := codec.WriteState(w, s)
 	if err == nil {

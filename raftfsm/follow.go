@@ -495,7 +495,7 @@ func (s *session) status(body []byte) error {
 	f.n.roles.hear(st.Leader)
 	if s.first {
 		s.first = false
-		f.n.log.Info("following", "server", s.id, "from", f.n.State().Index)
+		f.n.log.Info("following", "detail", "this node now receives changes to the cluster state from a raft server", "server", s.id, "from", f.n.State().Index)
 	}
 	return nil
 }

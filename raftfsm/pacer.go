@@ -35,7 +35,7 @@ type pacer struct {
 func (p *pacer) start(r *raft.Raft, config raft.Config) {
 	live, err := liveConfig(r)
 	if err != nil {
-		p.n.log.Error("could not adjust raft's timeouts, which keep their values for a LAN", "reason", err)
+		p.n.log.Error("cannot adapt raft's timeouts to the network's latency, so they stay at the defaults, which may be too short for a slow network", "reason", err)
 	}
 	p.mu.Lock()
 	p.live, p.config = live, config

@@ -76,7 +76,7 @@ func (n *Node) Tail(at uint64) (Tail, error) {
 	line, last := n.machine.fromLog.Load(), n.raft.LastIndex()
 	t, err := n.tail(line.state, at)
 	if n.machine.fromLog.Load() != line || n.raft.LastIndex() != last || n.Leader() != "" {
-		return t, ErrChanging
+		return t, fmt.Errorf("recovery is only for a cluster without a leader: %w", ErrChanging)
 	}
 	return t, err
 }

@@ -30,9 +30,9 @@ func encodeRequest(id requestID, entry []byte) []byte {
 func decodeRequest(b []byte) (id requestID, entry []byte, err error) {
 	switch {
 	case len(b) < 1+len(id):
-		return id, nil, errors.New("decode forwarded proposal: the message is truncated")
+		return id, nil, errors.New("the leader cannot read a change that another node forwarded: the message is truncated")
 	case b[0] != requestVersion:
-		return id, nil, fmt.Errorf("decode forwarded proposal: unsupported version %d", b[0])
+		return id, nil, fmt.Errorf("the leader cannot read a change that another node forwarded: unsupported version %d of the protocol", b[0])
 	}
 	copy(id[:], b[1:])
 	return id, b[1+len(id):], nil
@@ -68,7 +68,7 @@ func encodeReply(r reply) ([]byte, error) {
 func decodeReply(b []byte) (reply, error) {
 	var r reply
 	if len(b) < 2 || b[0] != requestVersion || len(b) > maxReplyBytes {
-		return r, fmt.Errorf("decode reply of %d bytes: not a valid reply of version %d", len(b), requestVersion)
+		return r, fmt.Errorf("cannot read the leader's reply to a change: the reply (%d bytes) is not valid in version %d of the protocol", len(b), requestVersion)
 	}
 	if err := codec.Replies.Unmarshal(b[1:], &r); err != nil {
 		return reply{}, fmt.Errorf("decode reply: %w", err)

@@ -3,6 +3,7 @@ package snapshotstore
 import (
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // Reasons that callers may test for, with errors.Is.
@@ -29,10 +30,11 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
+	reason := strings.TrimPrefix(e.Reason, errDamaged.Error()+": ")
 	if e.Where == "" {
-		return fmt.Sprintf("object %s is damaged: %s", e.ID, e.Reason)
+		return fmt.Sprintf("object %s is damaged: %s", e.ID, reason)
 	}
-	return fmt.Sprintf("object %s in %s is damaged: %s", e.ID, e.Where, e.Reason)
+	return fmt.Sprintf("object %s in %s is damaged: %s", e.ID, e.Where, reason)
 }
 
 // SourceError says why Fetch stopped asking a source.

@@ -358,7 +358,7 @@ func (f *fetch) judge(r fetchResult) {
 		r.peer.failures >= fetchFailures {
 		r.peer.gone = true
 		f.dropped = append(f.dropped, &SourceError{r.peer.src.String(), r.err})
-		f.s.log.Warn("source dropped", "source", r.peer.src.String(), "error", r.err)
+		f.s.log.Warn("fetching data from a source failed, so this transfer no longer uses that source", "source", r.peer.src.String(), "error", r.err)
 	}
 }
 

@@ -36,7 +36,7 @@ func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
 			return err
 		}
 		if len(f.Stored) > MaxStored {
-			return fmt.Errorf("write object %s: %d bytes, but the limit is %d", f.ID, len(f.Stored), MaxStored)
+			return fmt.Errorf("cannot send object %s: the object has %d bytes, but the limit is %d", f.ID, len(f.Stored), MaxStored)
 		}
 		if err := out.Write(f.ID, f.Stored); err != nil {
 			return err

@@ -131,7 +131,7 @@ func (ps *packs) resumeSeal(o *openPack) error {
 	}
 	if err != nil {
 		f.Close()
-		ps.log.Warn("pack stays open", "pack", o.num, "error", err)
+		ps.log.Warn("cannot finish an incomplete pack file in the node's store; the next start of the agent tries again", "pack", o.num, "error", err)
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (ps *packs) goodRecord(id ID, stored []byte) bool {
 		return true
 	}
 	if err != nil {
-		ps.log.Warn("damaged record skipped", "object", id.String(), "error", err)
+		ps.log.Warn("a damaged object in a pack file of the node's store is ignored", "object", id.String(), "error", err)
 	}
 	return err == nil
 }

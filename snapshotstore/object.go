@@ -80,7 +80,7 @@ func parseStored(stored []byte, codecs ...byte) (storedInfo, []byte, error) {
 	case info.codec == codecRaw && len(payload) != int(plain):
 		return info, nil, fmt.Errorf("the object has %d bytes, but its header announces %d", len(payload), plain)
 	case info.codec != codecRaw && len(payload) >= int(plain):
-		return info, nil, fmt.Errorf("the object's compressed form is not smaller than its content")
+		return info, nil, fmt.Errorf("the object's header is invalid: it gives an uncompressed size that is not larger than the compressed size")
 	}
 	info.plain = int(plain)
 	return info, payload, nil

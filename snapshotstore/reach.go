@@ -89,7 +89,7 @@ func (s *Store) keyCheck(keys [][32]byte) (func(id ID, head []byte) error, error
 	}
 	return func(id ID, head []byte) error {
 		if Naming(head[0]>>4) == PlainNaming || !slices.Contains(numbers, binary.LittleEndian.Uint32(head[1:])) {
-			return fmt.Errorf("object %s belongs to other data: it is not encrypted with a key of the requested data", id)
+			return fmt.Errorf("object %s is refused because it belongs to other data than the snapshot being read: it is not encrypted with one of that snapshot's keys", id)
 		}
 		return nil
 	}, nil

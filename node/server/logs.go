@@ -224,7 +224,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 	style := logStyleOf(n.known.State(), q)
 	for line, err := range logs.Whole(counted, false) {
 		if err != nil {
-			n.log.Warn("reading a log", "service", q.service, "err", err)
+			n.log.Warn("cannot read the rest of a service's log", "service", q.service, "err", err)
 			break
 		}
 		if line, shown := style.apply(line); shown && q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {

@@ -127,7 +127,7 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		if err := n.startEmpty(r, s, component); err != nil {
 			return nil, err
 		}
-		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "the service starts with empty data, at a user's request"})
+		n.cfg.Emit(api.Event{Kind: "restored", System: req.System, Service: req.Service, By: access.Asker(r.Context(), ""), Message: "no data was restored: the service starts with empty data, at a user's request"})
 		return p, nil
 	}
 	return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s has no service %q whose data is lost", req.System, req.Service),
@@ -147,7 +147,7 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.whyDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
 		if a.Err != nil && plan.Hosts(s, a.Node, component) {
-			return fmt.Errorf("check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
+			return fmt.Errorf("cannot check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
 		}
 		for _, old := range a.Value.States {
 			if old.Error != "" {
@@ -165,7 +165,7 @@ func emptyPlan(s *state.State, component string) api.ActionPlan {
 	p.stepf("%s starts as if it were new. New snapshots and backups contain the new data, and older ones expire as usual.", service)
 	for _, x := range s.Copies(component) {
 		if x.Snapshot.ID != "" {
-			p.warnf("%s still has its snapshot %d, taken at %s", cmp.Or(s.NodeName(x.Node), "remote "+x.Remote), x.Snapshot.Generation, x.At.UTC().Format(time.RFC3339))
+			p.warnf("some of the service's data may be recoverable: %s still has its snapshot %d, taken at %s", cmp.Or(s.NodeName(x.Node), "remote "+x.Remote), x.Snapshot.Generation, x.At.UTC().Format(time.RFC3339))
 		}
 	}
 	return p.ActionPlan

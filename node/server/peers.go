@@ -191,7 +191,7 @@ func (n *Server) refuseBarred(h http.Handler) http.Handler {
 // takeObjects puts objects into the store that the node with custody of a state sends, if that is to come here.
 func (n *Server) takeObjects(w http.ResponseWriter, r *http.Request) {
 	s, component := n.fsm.State(), r.URL.Query().Get("of")
-	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("this node does not expect to receive the data of %s from %s", component, s.NodeName(access.Node(r.Context())))})
+	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("this node refuses the data of %s from %s, because that data is not being moved from there to this node", component, s.NodeName(access.Node(r.Context())))})
 	for _, inst := range s.Instances.Prefix(n.id.ID + "/") {
 		if inst.CustodyKey() == component && !inst.Obsolete && s.Custody.At(component).Node == access.Node(r.Context()) {
 			err = n.cfg.States.Take(r.Context(), s, component, r.Body)

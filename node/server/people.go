@@ -120,7 +120,7 @@ func (n *Server) deletePerson(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("the access of %s was revoked by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
+	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("user %s: the user's access was revoked by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
 	return struct{}{}, nil
 }
 

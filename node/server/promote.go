@@ -68,7 +68,7 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 		p.stepf("Each replica is saved as a stray snapshot when its node is up, and is then cloned again from the primary.")
 	default:
 		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
-		p.stepf("The copy on %s becomes the primary, with %s: %s.", to, cargoOf(r), p.Promotion.Loss())
+		p.stepf("The replica on %s becomes the primary, with %s: %s.", to, cargoOf(r), p.Promotion.Loss())
 	}
 	p.warnOfLoss(d.RestorePlan)
 	return p.ActionPlan, nil

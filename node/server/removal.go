@@ -82,7 +82,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	if err := n.Propose(r.Context(), state.RemoveNode{ID: node.ID, At: time.Now().UTC()}); err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s was removed, and its key banned, by %s", node.Name, access.Asker(r.Context(), ""))})
+	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s: the node was removed, and its key banned, by %s", node.Name, access.Asker(r.Context(), ""))})
 	// The operator changes secrets and logins next, which takes the new keys.
 	wait.Retry(r.Context(), replaceKeysWithin, 20*time.Millisecond, func() bool {
 		s := n.known.State()

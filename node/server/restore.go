@@ -94,7 +94,7 @@ func (n *Server) withNomineeOf(ctx context.Context, s *state.State, req api.Rest
 // decideRestore returns the plan of a request, for the restore and for its dry run.
 func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePlan, error) {
 	if !req.At.IsZero() {
-		return reconcile.RestorePlan{}, &api.Error{Code: api.CodeUsage, Message: "a point-in-time restore cannot be planned until the snapshot for that time has been created", Hint: "Copy the snapshot first."}
+		return reconcile.RestorePlan{}, &api.Error{Code: api.CodeUsage, Message: "a point-in-time restore takes two requests: the first creates a snapshot of the data as it was at that time, and only the restore of that snapshot can be planned", Hint: "Copy the snapshot first."}
 	}
 	p, err := refusalAsAPI(reconcile.PlanRestore(s, reconcile.RestoreRequest{System: req.System, Service: req.Service, Generation: req.Generation, TakeOver: req.TakeOver}))
 	if err != nil || p.Method != reconcile.RestoreByTakeOver {

@@ -33,7 +33,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	}
 	asked := reconcile.RestoreRequest{System: system, Service: name, Generation: req.Snapshot, Onto: to.ID}
 	if source, _, former := reconcile.FormerSource(s, asked); former {
-		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("snapshot %d belongs to %s, and must be copied before the data can move", source.Generation, source.Service),
+		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("snapshot %d was taken under the service's former name %s, so it cannot be restored and moved to another node in one step", source.Generation, source.Service),
 			Hint: "Restore the snapshot without --node first."}
 	}
 	p, err := refusalAsAPI(reconcile.PlanRestore(s, asked))
@@ -215,7 +215,7 @@ func (n *Server) remarksOn(ctx context.Context, r state.Instance, began time.Tim
 	}
 	out, err := rpc.Ask(ctx, callRemarks, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
 	if err != nil {
-		n.cfg.Log.Warn("cannot find out what a restore has omitted", "service", r.Service, "err", err)
+		n.cfg.Log.Warn("cannot ask the node that restored the data whether the restore left anything out", "service", r.Service, "err", err)
 	}
 	return out
 }

@@ -94,7 +94,7 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 		_ = out.send(result) // the client may be gone
 		if result.Failure != nil {
 			if r.Context().Err() != nil {
-				n.cfg.Log.Warn("a sequence of requests failed before all its steps were done", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
+				n.cfg.Log.Warn("a step of a command failed after the client had disconnected, so any later steps were not run", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
 			}
 			return
 		}

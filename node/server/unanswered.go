@@ -68,7 +68,7 @@ func describeUnanswered(s *state.State, system string, unanswered map[string]map
 			continue
 		}
 		for node, why := range nodes {
-			lines = append(lines, fmt.Sprintf("%s does not answer %s port %d (%s.%s): %s", node, r.Scope, r.Number, r.Service, r.Name, strings.TrimSpace(why)))
+			lines = append(lines, fmt.Sprintf("%s does not answer %s port %d (%s.%s), so clients cannot reach the service through that node: %s", node, r.Scope, r.Number, r.Service, r.Name, strings.TrimSpace(why)))
 		}
 	}
 	slices.Sort(lines)

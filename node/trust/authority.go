@@ -163,7 +163,7 @@ func Introduces(authority []byte, fingerprint string, leaf []byte, node *mesh.Id
 		return fmt.Errorf("the CA's certificate: %w", err)
 	}
 	if (&mesh.CA{Cert: ca}).Fingerprint() != fingerprint {
-		return errors.New("the node's CA differs from the CA in the token")
+		return errors.New("the contacted node's CA differs from the CA in the join token, so the token may be for another cluster")
 	}
 	cert, err := x509.ParseCertificate(leaf)
 	if err != nil {
@@ -171,7 +171,7 @@ func Introduces(authority []byte, fingerprint string, leaf []byte, node *mesh.Id
 	}
 	id, err := mesh.VerifyNode(cert, []*x509.Certificate{ca}, time.Time{})
 	if err == nil && id != node.ID {
-		err = errors.New("the certificate is for another node")
+		err = errors.New("the cluster returned a certificate that is for another node, not for the joining node")
 	}
 	return err
 }

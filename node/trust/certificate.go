@@ -32,7 +32,7 @@ func (u *Upkeep) Renew(ctx context.Context) error {
 			continue
 		}
 		if err := u.renew(ctx); err != nil && ctx.Err() == nil {
-			u.cfg.Log.Warn("renewing the certificate", "err", err)
+			u.cfg.Log.Warn("could not renew this node's certificate, and will try again", "err", err)
 			wait.For(ctx, pause)
 			pause = min(2*pause, renewLate)
 			continue
@@ -102,7 +102,7 @@ func LoadPins(journal func() (*state.State, error), log *slog.Logger) *Pins {
 	j, err := journal()
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			log.Warn("keys of members", "err", err)
+			log.Warn("cannot read the other nodes' keys from the saved cluster state, so nodes are identified by their certificates for now", "err", err)
 		}
 		return p
 	}

@@ -51,7 +51,7 @@ func NewRecovery(ca *mesh.CA) (text []byte, r state.Recovery, err error) {
 func sealToRecovery(ca *mesh.CA, recipient string) ([]byte, error) {
 	to, err := age.ParseX25519Recipient(recipient)
 	if err != nil {
-		return nil, fmt.Errorf("the public recovery key: %w", err)
+		return nil, fmt.Errorf("the public recovery key is not valid: %w", err)
 	}
 	key, err := ca.KeyDER()
 	if err != nil {
@@ -89,7 +89,7 @@ func parseRecoveryKey(file string) ([]age.Identity, error) {
 // recoveredCA opens the CA's key with a recovery key: text is its file.
 func recoveredCA(c state.Cluster, text string) (*mesh.CA, error) {
 	if c.Recovery.Recipient == "" {
-		return nil, errors.New("this cluster had no recovery key")
+		return nil, errors.New("the recovery key cannot be used, because no recovery key was ever set for this cluster")
 	}
 	keys, err := parseRecoveryKey(text)
 	if err != nil {

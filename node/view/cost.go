@@ -96,7 +96,7 @@ func addLoss(out *api.FailureCost, lost []plan.Fate) string {
 		return "the only copy of " + few(out.Lost) + " is lost with its disk"
 	}
 	out.Copy = string(state.CopySnapshot)
-	source := "second copy"
+	source := "last snapshot copied to another node"
 	if worst.IsBackup {
 		out.Copy = string(state.CopyBackup)
 		source = "backup"
@@ -141,13 +141,13 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyTakeOver:
 		return "Better: remove " + either("take_over: never", `take_over = "never"`) + " for " + services + ".", ""
 	case plan.RemedyReplicas:
-		return "Better, in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
+		return "To reduce this risk, set in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
 	case plan.RemedyMirror:
 		return whereToPaste(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
 	case plan.RemedySync:
 		return "This risk remains until the mirror is in sync.", ""
 	case plan.RemedyInstances:
-		return "Better, in " + services + " if it can run twice:", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
+		return "If two instances can run at once, reduce this risk by setting in " + services + ":", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
 	}
 	settings := []string{fmt.Sprintf(either("every: %s", "every = %q"), quantity.Duration(r.Every))}
 	if r.Freeze {
@@ -166,13 +166,13 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 func whereToPaste(r plan.Remedy, isCompose bool) string {
 	switch {
 	case !isCompose:
-		return "Better, in the state block of " + few(r.Services) + ":"
+		return "To reduce this risk, set in the state block of " + few(r.Services) + ":"
 	case r.Replaces:
-		return "Better, in place of the present settings for " + few(r.Services) + ":"
+		return "To reduce this risk, replace the current settings for " + few(r.Services) + " with:"
 	case len(r.Writers) > 0:
-		return "Better, in " + few(r.Writers) + ":"
+		return "To reduce this risk, set in " + few(r.Writers) + ":"
 	}
-	return "Better, at the top of the file:"
+	return "To reduce this risk, set at the top of the Compose file:"
 }
 
 func distinct(names []string) []string {

@@ -64,7 +64,7 @@ func okUnless(failed bool) api.TimelineResult {
 
 func badNote(snap *state.Snapshot) string {
 	if snap.Bad() {
-		return "; the snapshot cannot be restored"
+		return "; a later verification found that the snapshot cannot be restored"
 	}
 	return ""
 }

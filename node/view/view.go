@@ -160,7 +160,7 @@ func waitsForNode(s *state.State, r state.Instance) string {
 	if why == "" {
 		return fmt.Sprintf("the service fails over to a snapshot if the node stays down for about %v, and another node can load and run it", wait)
 	}
-	return "no automatic failover so far: " + why
+	return "no automatic failover is possible at present: " + why
 }
 
 func waitReason(s *state.State, r state.Instance) string {

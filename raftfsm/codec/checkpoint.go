@@ -139,7 +139,7 @@ func ReadState(r io.Reader) (*state.State, error) {
 	rr := &recordReader{r: bufio.NewReaderSize(r, 64<<10), h: sha256.New()}
 	s, err := readState(rr)
 	if unknown := (*cbor.UnknownFieldError)(nil); errors.As(err, &unknown) {
-		err = &MustUpgradeError{What: "a field of a checkpoint", Err: err}
+		err = &MustUpgradeError{What: "a checkpoint of the cluster state has a field that this release does not know", Err: err}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read checkpoint: %w", err)
@@ -246,7 +246,7 @@ func (r *recordReader) record(v any) (bool, error) {
 func (r *recordReader) table(s *state.State, sec section) error {
 	t, ok := tableByNumber(sec.Table)
 	if !ok {
-		return &MustUpgradeError{What: fmt.Sprintf("table %d of a checkpoint", sec.Table)}
+		return &MustUpgradeError{What: fmt.Sprintf("a checkpoint of the cluster state has table %d, which this release does not know", sec.Table)}
 	}
 	last := ""
 	for i := range sec.Rows {

@@ -100,13 +100,13 @@ type item struct {
 // stop every node.
 func EncodeCommands(cmds []state.Command) ([]byte, error) {
 	if len(cmds) == 0 || len(cmds) > MaxCommands+1 {
-		return nil, fmt.Errorf("encode entry of %d commands: want 1 to %d", len(cmds), MaxCommands)
+		return nil, fmt.Errorf("cannot write a change of %d operations to the cluster state: a change must have 1 to %d", len(cmds), MaxCommands)
 	}
 	items := make([]item, len(cmds))
 	for i, c := range cmds {
 		k, ok := kindOfCommand(c)
 		if !ok {
-			return nil, fmt.Errorf("encode command %T: no command number is registered for this type", c)
+			return nil, fmt.Errorf("internal error: cannot write a change to the cluster state: no command number is registered for the type %T", c)
 		}
 		body, err := entryModes.enc.Marshal(c)
 		if err != nil {
@@ -120,11 +120,11 @@ func EncodeCommands(cmds []state.Command) ([]byte, error) {
 	}
 	entry := append([]byte{EntryVersion}, list...)
 	if len(entry) > MaxEntryBytes {
-		return nil, fmt.Errorf("encode %d commands of %d bytes: %w", len(cmds), len(entry), ErrTooLarge)
+		return nil, fmt.Errorf("cannot write a change to the cluster state (%d operations, %d bytes): %w", len(cmds), len(entry), ErrTooLarge)
 	}
 	_, err = DecodeCommands(entry)
 	if errors.As(err, new(*cbor.MaxArrayElementsError)) || errors.As(err, new(*cbor.MaxMapPairsError)) {
-		return nil, fmt.Errorf("encode a list of more than %d elements: %w", maxElements, ErrTooLarge)
+		return nil, fmt.Errorf("cannot write a change to the cluster state that has a list of more than %d elements: %w", maxElements, ErrTooLarge)
 	}
 	return entry, err
 }

@@ -250,13 +250,13 @@ func (s *shape) replace() {
 		s.swap(standby[i], dead[i], "does not answer")
 	}
 	for i := range min(len(sick), len(sound)-len(dead)) {
-		s.swap(sound[len(dead)+i], sick[i], "is sick")
+		s.swap(sound[len(dead)+i], sick[i], "reports a fault of its own")
 	}
 }
 
 func (s *shape) swap(standby, voter, why string) {
 	if s.do(ActPromote, standby, "the node replaces a voter that "+why) {
-		s.do(ActDemote, voter, "it "+why+" and was replaced")
+		s.do(ActDemote, voter, "the voter "+why+", and another node has replaced it")
 	}
 }
 

@@ -242,7 +242,7 @@ func entryOf(h *tar.Header) (*tree.Entry, error) {
 	case tar.TypeSymlink:
 		e.Kind, e.Target = tree.Symlink, h.Linkname
 		if !tree.GoodTarget(e.Target) {
-			return nil, fmt.Errorf("%w: the target of a symlink: %w", ErrTar, tree.ErrBadName)
+			return nil, fmt.Errorf("%w: the target of a symlink is empty, is too long or contains a NUL byte: %w", ErrTar, tree.ErrBadName)
 		}
 	case tar.TypeLink:
 		e.Kind = tree.HardLink

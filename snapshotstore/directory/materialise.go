@@ -74,7 +74,7 @@ func (t *target) isPackage(root tree.ID) (bool, error) {
 	}
 	mark, err := t.parent.ReadFile(t.marker())
 	if err != nil || string(mark) != markerText(root) || !info.IsDir() {
-		return false, ErrExists
+		return false, fmt.Errorf("something other than this package is at the path where it is to be unpacked: %w", ErrExists)
 	}
 	return true, nil
 }

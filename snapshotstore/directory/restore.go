@@ -68,7 +68,7 @@ func (w *Writer) restore(ctx context.Context, root tree.ID, dest string, opts Re
 		return RestoreInfo{}, err
 	}
 	if st, err := t.parent.Lstat(t.name); err == nil && !st.IsDir() {
-		return RestoreInfo{}, ErrExists
+		return RestoreInfo{}, fmt.Errorf("the path to restore into is not a directory: %w", ErrExists)
 	}
 	x := w.writing(tree.Snapshot)
 	x.key, x.owner = key, opts.Owner

@@ -201,7 +201,7 @@ func (d *verifyDir) compare(e *tree.Entry) ([]string, error) {
 		return nil, err
 	case e.Kind == tree.HardLink:
 		if !d.sameFile(e.Target, &st) {
-			return []string{fmt.Sprintf("not the same file as %q", e.Target)}, nil
+			return []string{fmt.Sprintf("should be a hard link to %q, but is a separate file", e.Target)}, nil
 		}
 		return nil, nil
 	case st.kind != e.Kind:

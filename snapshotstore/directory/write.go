@@ -378,7 +378,7 @@ func (d *outputDir) hardLink(x *output) error {
 	case err != nil:
 		return err
 	case st.kind != tree.File:
-		return fmt.Errorf("hard link to %q, which is not a file: %w", x.Target, tree.ErrBadName)
+		return fmt.Errorf("cannot create a hard link to %q, which is not a regular file: %w", x.Target, tree.ErrBadName)
 	case x.exists && x.stat.inode == st.inode:
 		return nil
 	}

@@ -43,4 +43,6 @@ type Error struct {
 	Reason string
 }
 
-func (e *Error) Error() string { return fmt.Sprintf("tree object %s: %s", e.ID, e.Reason) }
+func (e *Error) Error() string {
+	return fmt.Sprintf("the snapshot or package is damaged: its directory structure is invalid (tree object %s: %s)", e.ID, e.Reason)
+}

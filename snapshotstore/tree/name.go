@@ -26,7 +26,7 @@ func CheckName(name string) error {
 func CheckTarget(target string, depth int) error {
 	switch {
 	case !GoodTarget(target):
-		return fmt.Errorf("the target of a symlink: %w", ErrBadName)
+		return fmt.Errorf("the target of a symlink is empty, is too long or contains a NUL byte: %w", ErrBadName)
 	case target[0] == '/':
 		return fmt.Errorf("%w: to %q: a package must contain all its files, so replace the link with a copy (as python3 -m venv --copies does) or make the link relative", ErrSymlinkAbsolute, target)
 	}

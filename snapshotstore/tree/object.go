@@ -92,7 +92,7 @@ type Object struct {
 	Totals  Totals
 }
 
-var errObject = errors.New("not a canonical tree object")
+var errObject = errors.New("the object is not encoded correctly")
 
 func appendHeader(dst []byte, kind ObjectKind, version Version, level int) []byte {
 	return append(dst, byte(kind), byte(version), byte(level))
