@@ -47,7 +47,7 @@ func advertised(cfg Config, local net.Addr) (string, error) {
 	}
 	u, ok := local.(*net.UDPAddr)
 	if !ok {
-		return "", fmt.Errorf("choose the address to advertise: the socket's address %v is not a UDP address", local)
+		return "", fmt.Errorf("cannot determine the address at which other nodes reach this node: the agent listens on %v, which is not a UDP address", local)
 	}
 	port := strconv.Itoa(u.Port)
 	switch {

@@ -119,7 +119,7 @@ func leafTemplate(name string, now time.Time, life time.Duration) *x509.Certific
 func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) (id string, err error) {
 	pub, ok := leaf.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return "", errors.New("verify certificate: not an Ed25519 key")
+		return "", errors.New("a node's certificate is invalid: its public key is not an Ed25519 key")
 	}
 	id = NodeID(pub)
 	if now.IsZero() {

@@ -93,7 +93,7 @@ func resetError(se *quic.StreamError) error {
 	case streamBusy:
 		return ErrBusy
 	case streamBadProto:
-		return fmt.Errorf("%w: the protocol is unknown to that node", ErrNotServed)
+		return fmt.Errorf("%w: that node does not recognise the kind of request, and may run a different release of Isonomia", ErrNotServed)
 	}
 	return fmt.Errorf("%w: closed by the peer", ErrReset)
 }

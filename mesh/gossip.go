@@ -240,7 +240,7 @@ func (g *gossip) meet(id string) error {
 	g.meeting.Lock()
 	defer g.meeting.Unlock()
 	if g.leaving {
-		return errors.New("this node is leaving the cluster")
+		return errors.New("cannot exchange membership information with another node, because this node is leaving the cluster")
 	}
 	_, err := g.serf.Join([]string{fakeName(id)}, true)
 	return err
@@ -249,7 +249,7 @@ func (g *gossip) meet(id string) error {
 func checkTags(tags map[string]string) error {
 	for k := range tags {
 		if strings.HasPrefix(k, ownTags) {
-			return fmt.Errorf("tag %q: names that begin with %q are reserved", k, ownTags)
+			return fmt.Errorf("cannot publish the node tag %q to the other nodes: tag names that begin with %q are reserved", k, ownTags)
 		}
 	}
 	return nil

@@ -183,7 +183,7 @@ func (id *Identity) Open(info string, sealed []byte) ([]byte, error) {
 	}
 	out, err := hpke.Open(sk, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(info), sealed)
 	if err != nil {
-		return nil, fmt.Errorf("open %q: not encrypted for this node, or damaged: %w", info, err)
+		return nil, fmt.Errorf("cannot decrypt %q: the data is damaged, or was not encrypted for this node: %w", info, err)
 	}
 	return out, nil
 }

@@ -120,5 +120,5 @@ func checkCluster(chain []*x509.Certificate, fp string, now time.Time) error {
 			return err
 		}
 	}
-	return ErrWrongCluster
+	return fmt.Errorf("the node at that address %w", ErrWrongCluster)
 }

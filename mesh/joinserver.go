@@ -31,7 +31,9 @@ const (
 
 // serveJoin answers one request on a connection of an unknown key.
 func (m *Mesh) serveJoin(ctx context.Context, qc *quic.Conn) {
-	leave := m.strangers.enter(qc.RemoteAddr(), func() { _ = qc.CloseWithError(connBusy, "other machines are waiting to join") })
+	leave := m.strangers.enter(qc.RemoteAddr(), func() {
+		_ = qc.CloseWithError(connBusy, "too many machines are waiting to join at the same time; try again")
+	})
 	defer leave()
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -145,7 +147,7 @@ func (m *Mesh) callJoin(ctx context.Context, pub ed25519.PublicKey, request []by
 	var refused *Refused
 	switch {
 	case err == nil && len(reply) > joinLimit:
-		return nil, &Refused{Code: CodeInternal, Message: "the reply is too long"}
+		return nil, &Refused{Code: CodeInternal, Message: "the cluster's reply to the join request exceeds the size limit"}
 	case err == nil:
 		return reply, nil
 	case errors.As(err, &refused):

@@ -14,11 +14,11 @@ const (
 
 func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	if len(keys) > maxGossipKeys {
-		return nil, fmt.Errorf("there are %d gossip keys, but the limit is %d", len(keys), maxGossipKeys)
+		return nil, fmt.Errorf("this node was given %d gossip keys (which encrypt membership messages between nodes), but the limit is %d", len(keys), maxGossipKeys)
 	}
 	for _, k := range keys {
 		if len(k) != gossipKeySize {
-			return nil, fmt.Errorf("gossip key: %d bytes, want %d", len(k), gossipKeySize)
+			return nil, fmt.Errorf("a gossip key (which encrypts membership messages between nodes) is invalid: it has %d bytes instead of %d", len(k), gossipKeySize)
 		}
 	}
 	return memberlist.NewKeyring(keys, keys[0])

@@ -72,7 +72,7 @@ func (s *passageSocket) WriteTo(b []byte, to net.Addr) (int, error) {
 	return len(b), err
 }
 
-var errCarriesNothing = errors.New("the node does not forward connections to managers: it is a manager, has just started, or runs an earlier release")
+var errCarriesNothing = errors.New("the node does not forward connections to managers (only workers do, and not right after they start or if they run an earlier release)")
 
 // openPassage asks a worker to carry packets, and returns the managers that it offers. The worker is not authenticated,
 // because nothing is entrusted to it.
@@ -125,7 +125,7 @@ func (v *Visit) callThrough(ctx context.Context, udp *net.UDPConn, worker netip.
 		return qc, err
 	})
 	if err != nil {
-		return fmt.Errorf("this worker answers, but no manager can be reached through it: %w", err)
+		return fmt.Errorf("the node that you contacted answers, but no manager can be reached through that node: %w", err)
 	}
 	v.qc = qc
 	context.AfterFunc(v.passage.Context(), func() {

@@ -47,7 +47,7 @@ func (m *Mesh) servePerson(ctx context.Context, qc *quic.Conn) {
 	}
 	switch err := m.recheckPerson(l.pub); {
 	case errors.Is(err, ErrBusy):
-		_ = qc.CloseWithError(connBusy, "the node is still starting")
+		_ = qc.CloseWithError(connBusy, "the node that you contacted is still starting; try again shortly")
 		return
 	case err != nil:
 		_ = qc.CloseWithError(connUnauthorized, "")

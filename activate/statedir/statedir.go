@@ -48,7 +48,7 @@ func (p Place) Find() (dir string, live bool, err error) {
 			return "", false, err
 		}
 		if !fi.IsDir() {
-			return "", false, fmt.Errorf("find the service's data at %q: not a directory", dir)
+			return "", false, fmt.Errorf("the service's data should be at %q, but that path is not a directory", dir)
 		}
 		return dir, dir == p.Live(), nil
 	}
@@ -80,7 +80,7 @@ func (p Place) LeftByProcess() (bool, error) {
 func (p Place) Make(fill func(dir string) error) error {
 	if _, live, err := p.Find(); err != nil || live {
 		if live {
-			err = errors.New("replace the service's data: the data is in use, and the service must be stopped first")
+			err = errors.New("cannot replace the service's data: the data is in use, and the service must be stopped first")
 		}
 		return err
 	}

@@ -34,7 +34,7 @@ func (e *Entry) Open() (*os.File, error) {
 	f := os.NewFile(uintptr(fd), e.Path)
 	fi, err := f.Stat()
 	if err == nil && !fi.IsDir() && !fi.Mode().IsRegular() {
-		err = &fs.PathError{Op: "open", Path: e.Path, Err: errors.New("no longer a regular file")}
+		err = &fs.PathError{Op: "open", Path: e.Path, Err: errors.New("the file was replaced by a special file, such as a pipe or a device, while its directory was being read")}
 	}
 	if err != nil {
 		f.Close()

@@ -38,7 +38,7 @@ func scan(r io.Reader) (map[string]string, error) {
 		}
 		if v := record["Revision-number"]; v != "" {
 			if next == 1 && facts["youngest"] != "0" {
-				return nil, fmt.Errorf("the Subversion dump has revision %.20q where revision 0 is expected", facts["youngest"])
+				return nil, fmt.Errorf("the Subversion dump is incomplete: it begins with revision %.20q instead of revision 0", facts["youngest"])
 			}
 			if next > 0 && v != strconv.FormatInt(next, 10) {
 				return nil, fmt.Errorf("the Subversion dump has revision %.20q where revision %d is expected", v, next)

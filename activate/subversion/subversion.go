@@ -218,7 +218,7 @@ func examine(ctx context.Context, w work, all bool) (map[string]string, error) {
 		return nil, err
 	}
 	if want := "* Verified revision " + facts["youngest"] + "."; said.line() != want {
-		return nil, fmt.Errorf("the last line of svnadmin's output is %.200q instead of %q", said.line(), want)
+		return nil, fmt.Errorf("svnadmin did not confirm that it verified every revision: the last line of its output is %.200q instead of %q", said.line(), want)
 	}
 	return facts, nil
 }

@@ -92,7 +92,7 @@ func (h *Hash) Insert(p Pair) {
 	b := bucket{h.Change(h.pageOf(p.Key()))}
 	for b.length() == pairsPerBucket && h.err == nil {
 		if b.at(0).Key() == b.at(pairsPerBucket-1).Key() { // no split would part them
-			h.err = fmt.Errorf("%w: one key has more than %d positions", ErrLost, pairsPerBucket)
+			h.err = fmt.Errorf("%w: internal error: the index in that file has more than %d entries with the same hash", ErrLost, pairsPerBucket)
 			return
 		}
 		h.split(p.Key())

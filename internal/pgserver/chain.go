@@ -174,7 +174,7 @@ func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {
 		return err
 	}
 	if len(b) != segmentSize {
-		return fmt.Errorf("%w: WAL segment %s in the spool directory has only %d bytes", engine.ErrGap, g, len(b))
+		return fmt.Errorf("%w: this node's archived copy of WAL segment %s (in the spool directory) is truncated: it has only %d bytes", engine.ErrGap, g, len(b))
 	}
 	return addFile(out, path.Join(walDir, g.String()), bytes.TrimRight(b, "\x00"))
 }

@@ -86,7 +86,7 @@ func firstFileBeside(dir, place string) (found string) {
 func (m *Module) FillVolume(stateDir, dir string) error {
 	l := Layout(stateDir)
 	if role, err := l.Role(); err != nil || role != engine.Primary || l.Runs() {
-		return cmp.Or(err, errors.New("the PostgreSQL data is in use, or has not yet been used by a primary: start the service with replicas again first"))
+		return cmp.Or(err, errors.New("the PostgreSQL data cannot be moved back into the service's volume, because the server is still running or this copy is not a primary's: start the service with replicas again first"))
 	}
 	place, err := os.ReadFile(l.Conf(placeFile))
 	if err != nil {

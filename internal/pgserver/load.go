@@ -114,7 +114,7 @@ func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 		return s, fmt.Errorf("the snapshot is not a PostgreSQL data directory: %w", err)
 	}
 	if major > s.Major {
-		return s, fmt.Errorf("%w: the snapshot is from PostgreSQL %d, but the server has version %d", activate.ErrUntried, major, s.Major)
+		return s, fmt.Errorf("%w: the snapshot is from PostgreSQL %d, but the server has version %d and cannot load data from a newer version", activate.ErrUntried, major, s.Major)
 	}
 	if s, err = s.WithMajor(ctx, major); err != nil {
 		return s, activate.Untried(err)
@@ -199,7 +199,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 	}
 	end, ok := parseSegment(name)
 	if !ok || !r.archive {
-		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot has no backup_label, or its file %s specifies no WAL segment", endFile), err)
+		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot is damaged: its file backup_label is missing, or its file %s does not contain the name of the last WAL segment", endFile), err)
 	}
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
 	text, err := s.note(engine.TargetFile)
@@ -241,7 +241,7 @@ func (s Server) finishRecovery(ctx context.Context) error {
 	}
 	redo, status, size := control["Latest checkpoint's REDO WAL file"], control["Database cluster state"], control["Bytes per WAL segment"]
 	if _, ok := parseSegment(redo); !ok || status != "shut down" || size != fmt.Sprint(segmentSize) {
-		return fmt.Errorf("the recovered data directory is in the state %q, with WAL segments of %s bytes; it must be shut down, with segments of %d bytes", status, size, segmentSize)
+		return fmt.Errorf("PostgreSQL's recovery of the snapshot left an unusable data directory: its state is %q (must be \"shut down\"), and its WAL segment size is %s bytes (must be %d)", status, size, segmentSize)
 	}
 	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
 	files, err := os.ReadDir(filepath.Join(s.Data(), walDir))

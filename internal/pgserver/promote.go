@@ -77,7 +77,7 @@ func (s Server) checkDemotion() error {
 	case err != nil:
 		return fmt.Errorf("read %s: %w; remove that file if isonomia status shows this node as the primary", s.Conf(demotedFile), err)
 	case s.In.Commits.OlderThan(demoted):
-		return errors.New("this node has become a replica in the meantime, and is waiting for newer information from the cluster")
+		return errors.New("this node does not start PostgreSQL as the primary, because the node has become a replica since it received that role; the node is waiting for its current role from the cluster")
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 	case d.role == engine.Primary && d.end < fork: // pg_rewind would take them for an ancestor, although their pages may be newer
 		return engine.Clone, "the replica had lost the end of its WAL"
 	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
-		return engine.Demote, "the former primary has handed over all its WAL"
+		return engine.Demote, "the former primary shut down cleanly and the new primary has all its WAL, so it can become a replica without copying data"
 	case d.role == engine.Primary && fork < o.Oldest, d.replay.Starved && d.replay.Position < o.Oldest:
 		return engine.Clone, "the primary no longer had the WAL that the replica needed"
 	case d.role == engine.Primary:

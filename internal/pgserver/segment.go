@@ -40,7 +40,7 @@ func parseHistory(text string) (ends []segment, err error) {
 		}
 		var timeline, high, low uint32
 		if _, err := fmt.Sscanf(line, "%d %X/%X", &timeline, &high, &low); err != nil {
-			return nil, fmt.Errorf("line %.80q of a timeline's history: %w", line, err)
+			return nil, fmt.Errorf("a PostgreSQL timeline history file has the invalid line %.80q: %w", line, err)
 		}
 		ends = append(ends, segment{timeline, uint64(high)*segmentsPerLog + uint64(low)/segmentSize})
 	}
@@ -68,7 +68,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 			g.timeline = history[0].timeline
 		}
 		if !has(g) {
-			return nil, fmt.Errorf("%w: WAL segment %s is not in this node's spool directory", engine.ErrGap, g)
+			return nil, fmt.Errorf("%w: WAL segment %s is not among the segments that PostgreSQL has archived on this node (in the spool directory)", engine.ErrGap, g)
 		}
 		needed = append(needed, g)
 	}

@@ -139,7 +139,7 @@ func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source,
 		return fmt.Errorf("%s: %w", program, err)
 	}
 	if lineage, err := fresh.Lineage(); err != nil || lineage != from.Lineage {
-		return errors.Join(errors.New("the primary's data was replaced during the copy"), err)
+		return errors.Join(errors.New("the primary's data was replaced while this replica was copying it, so the copy cannot be used"), err)
 	}
 	return fresh.makeReplica()
 }
@@ -162,7 +162,7 @@ func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)
 		case err != nil:
 			return err
 		case !launched:
-			return errors.New("the copy was stopped because the keeper process exited")
+			return errors.New("copying the primary's data to this replica was interrupted, because the node's process supervisor (the keeper) exited")
 		case r.Exit == nil:
 		case r.Exit.Status() == 0:
 			return nil

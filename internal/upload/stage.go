@@ -20,7 +20,7 @@ import (
 
 const maxLinks = 40 // on the way to a file, as on Linux
 
-var errEscapes = errors.New("path escapes from parent")
+var errEscapes = errors.New("the path, or a symbolic link in it, leads outside the archive or image")
 
 // Stage holds an unpacked archive or image: the names in memory, the contents in one temporary file. The file systems of
 // macOS and Windows would merge names that differ in case, or lose modes and symlinks.
@@ -140,7 +140,7 @@ func (s *Stage) Add(name string, content io.Reader) (int64, error) {
 // Symlink creates a symlink.
 func (s *Stage) Symlink(target, name string) error {
 	if !tree.GoodTarget(target) {
-		return fmt.Errorf("the target of a symlink: %w", tree.ErrBadName)
+		return fmt.Errorf("the target of a symlink is empty, is too long or contains a zero byte: %w", tree.ErrBadName)
 	}
 	return s.create(name, &node{mode: fs.ModeSymlink, target: strings.Clone(target)})
 }

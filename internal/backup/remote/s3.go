@@ -97,7 +97,7 @@ func (b *bucket) create(t *try) error {
 		return err
 	}
 	if s3utils.CheckValidBucketNameStrict(b.url.Bucket) != nil {
-		return fmt.Errorf("%w, and the name of a new bucket may have only lower-case letters, digits, dots and hyphens", ErrMissing)
+		return fmt.Errorf("%w: the bucket does not exist, and cannot be created because the name of a new bucket may have only lower-case letters, digits, dots and hyphens", ErrMissing)
 	}
 	err := b.client.MakeBucket(t.ctx, b.url.Bucket, minio.MakeBucketOptions{Region: b.url.Region, ObjectLocking: b.lock > 0})
 	if err != nil && minio.ToErrorResponse(err).Code != minio.BucketAlreadyOwnedByYou {

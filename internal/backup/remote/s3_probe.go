@@ -63,7 +63,7 @@ func (p *probe) checkLock(ctx context.Context, b *bucket) error {
 		return err
 	}
 	if err := p.readBack(ctx); err != nil {
-		return fmt.Errorf("after an attempt to delete and overwrite a locked object: %w", err)
+		return fmt.Errorf("a locked test object could not be read back after an attempt to delete and overwrite it: %w", err)
 	}
 	if err := lockedUntil(until, "an object's lock cannot be extended, or can be shortened"); err != nil {
 		return err

@@ -101,7 +101,7 @@ func (s *store) Put(ctx context.Context, name string, data []byte) error {
 func (s *store) Get(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
 	err = onObject("read", name, func() error {
 		if offset < 0 || length <= 0 {
-			return fmt.Errorf("invalid range of %d bytes at %d", length, offset)
+			return fmt.Errorf("internal error: Isonomia requested an invalid range of the file (%d bytes at offset %d)", length, offset)
 		}
 		data, err = retry(ctx, s, func(t *try) ([]byte, error) {
 			return s.backend.get(t, name, offset, min(length, math.MaxInt64-offset))

@@ -150,7 +150,7 @@ func (t *try) sending(u *upload) io.Reader { return meteredReader{u.reader(), t,
 // newBuffer makes room for a read whose size the remote has named.
 func newBuffer(size int64) ([]byte, error) {
 	if size > maxRead {
-		return nil, fmt.Errorf("%d bytes are too many to read at once", size)
+		return nil, fmt.Errorf("the remote reports a size of %d bytes, which is more than Isonomia reads in one request", size)
 	}
 	return make([]byte, max(size, 0)), nil
 }

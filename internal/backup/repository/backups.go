@@ -119,7 +119,7 @@ func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) 
 		return Backup{}, err
 	}
 	if doc.Sequence != ref.Sequence || doc.Time != ref.Time.Unix() {
-		return Backup{}, fmt.Errorf("%s: %w: the object was written under another name", ref.name(), ErrDamaged)
+		return Backup{}, fmt.Errorf("%s: %w: this file on the remote was renamed, or overwritten with a copy of another file", ref.name(), ErrDamaged)
 	}
 	return Backup{BackupRef: ref, Writer: doc.Writer, Items: doc.items()}, nil
 }

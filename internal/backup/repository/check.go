@@ -129,7 +129,7 @@ func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef
 			if p, _ := v.best(scope, k); p != nil {
 				problems[p.name()] = err
 			} else {
-				problems[string(scope)] = fmt.Errorf("a pack file of %q is missing: %w", scope, err)
+				problems[string(scope)] = fmt.Errorf("part of the backup of %q is missing from the remote (a pack file is missing): %w", scope, err)
 			}
 		}
 	}

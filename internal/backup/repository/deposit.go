@@ -77,7 +77,7 @@ func (u *Upload) usedPacks() []*pack {
 func (r *Repository) probePack(ctx context.Context, p *pack) error {
 	end, err := r.remote.Get(ctx, p.name(), int64(p.size-1), 2)
 	if err == nil && len(end) != 1 {
-		err = fmt.Errorf("%w: the object's size has changed", ErrDamaged)
+		err = fmt.Errorf("%w: this file on the remote no longer has the size that it had when it was uploaded", ErrDamaged)
 	}
 	if isLost(err) {
 		r.suspects.Store(p.digest, true)

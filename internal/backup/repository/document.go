@@ -51,7 +51,7 @@ func appendDocument(body []byte, document any) ([]byte, error) {
 		return nil, err
 	}
 	if len(encoded) > maxDocument {
-		return nil, fmt.Errorf("a record of %d bytes exceeds the limit of %d", len(encoded), maxDocument)
+		return nil, fmt.Errorf("the backup's metadata is too large: a record of %d bytes exceeds the limit of %d bytes", len(encoded), maxDocument)
 	}
 	tail := compressor().EncodeAll(encoded, nil)
 	tail = binary.BigEndian.AppendUint32(tail, uint32(len(tail)))
@@ -71,7 +71,7 @@ func documentSize(end []byte) int {
 func parseDocument(plain []byte, into any) error {
 	size := documentSize(plain)
 	if size > len(plain) {
-		return fmt.Errorf("%w: the object is shorter than the document that it should contain", ErrDamaged)
+		return fmt.Errorf("%w: this file on the remote is too short for the metadata that it should contain", ErrDamaged)
 	}
 	encoded, err := decompressor().DecodeAll(plain[len(plain)-size:len(plain)-lengthSize], nil)
 	if err == nil {

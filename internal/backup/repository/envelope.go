@@ -67,7 +67,7 @@ func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (envelope,
 	case header[versionOffset] > formatVersion:
 		return envelope{}, ErrFormat
 	case envelopeKind(header[kindOffset]) != kind || !validSize(size):
-		return envelope{}, fmt.Errorf("%w: the object has the wrong kind or size", ErrDamaged)
+		return envelope{}, fmt.Errorf("%w: the header or the size of this file is wrong for a backup file with this name", ErrDamaged)
 	case key == nil:
 		return envelope{}, ErrUnknownKey
 	}

@@ -49,7 +49,7 @@ func (r *Repository) readInventory(ctx context.Context, ref inventoryRef) (Inven
 		return Inventory{}, err
 	}
 	if doc.Sequence != ref.sequence || doc.Writer != ref.depositor.String() {
-		return Inventory{}, fmt.Errorf("%s: %w: the object was written under another name", ref.name(), ErrDamaged)
+		return Inventory{}, fmt.Errorf("%s: %w: this file on the remote was renamed, or overwritten with a copy of another file", ref.name(), ErrDamaged)
 	}
 	return Inventory{Items: doc.items(), ref: ref, time: time.Unix(doc.Time, 0)}, nil
 }

@@ -164,7 +164,7 @@ func appendNode(dst []byte, refs []reference, stored []byte) []byte {
 	return append(dst, stored...)
 }
 
-var errNode = fmt.Errorf("%w: bad list of references", ErrDamaged)
+var errNode = fmt.Errorf("%w: the object's list of the other backup objects that it needs cannot be decoded", ErrDamaged)
 
 func parseNode(data []byte) (refs []reference, stored []byte, err error) {
 	if len(data) < lengthSize || binary.BigEndian.Uint32(data) > uint32((len(data)-lengthSize)/referenceSize) {

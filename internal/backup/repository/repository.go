@@ -115,7 +115,7 @@ func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*vie
 	}
 	claimed, err := v.listed.claimedBy(r.ring.Repository, false)
 	if err == nil && !claimed {
-		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks %s", ErrListing, versionName(r.ring.Repository))
+		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks the file %s, which marks the remote as this cluster's", ErrListing, versionName(r.ring.Repository))
 	}
 	return v, err
 }

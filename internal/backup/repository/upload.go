@@ -203,7 +203,7 @@ func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, 
 	roots := rootsOf(items)
 	for _, at := range roots {
 		if u.trees[at] == nil {
-			return Backup{}, fmt.Errorf("tree %s of %q was not uploaded", at.root, at.scope)
+			return Backup{}, fmt.Errorf("the backup is incomplete, because some of its data was not uploaded (object %s of %q)", at.root, at.scope)
 		}
 	}
 	if err := u.settle(ctx, roots); err != nil {
@@ -257,7 +257,7 @@ func (u *Upload) settle(ctx context.Context, roots []scopedRoot) error {
 				continue
 			}
 			if settled = false; try == settleTries {
-				return fmt.Errorf("the backup remote does not keep uploaded objects: %s is missing, changed or marked for deletion", p.name())
+				return fmt.Errorf("uploaded objects keep disappearing from the backup remote: after several attempts, %s is still missing, changed or marked for deletion", p.name())
 			}
 			again, err := t.upload(ctx)
 			if err != nil {

@@ -248,7 +248,7 @@ func (t *treeUpload) request(ctx context.Context, b *batch, src snapshotstore.So
 		switch {
 		case err != nil:
 		case !b.wanted[f.ID] || !answered.add(f.ID):
-			err = &snapshotstore.CorruptError{ID: f.ID, Reason: "the object was not requested"}
+			err = &snapshotstore.CorruptError{ID: f.ID, Reason: "the node that stores the snapshot sent this object twice, or although it was not requested"}
 		case f.Stored != nil:
 			err = b.takeVerified(f.ID, func(id tree.ID, in *tree.Scratch) (stored, plain []byte, err error) {
 				plain, err = t.opts.Store.VerifyObject(id, f.Stored, in)

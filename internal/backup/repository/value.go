@@ -70,7 +70,7 @@ func splitValue(data []byte) (objects []object) {
 // encoding. data must not change before Commit.
 func (u *Upload) AddBytes(ctx context.Context, scope Scope, data []byte) (snapshotstore.ID, error) {
 	if len(data) > maxValue {
-		return tree.ID{}, fmt.Errorf("%q has %d bytes; the limit is %d", scope, len(data), maxValue)
+		return tree.ID{}, fmt.Errorf("the part %q of the backup is too large: it has %d bytes, and the limit is %d", scope, len(data), maxValue)
 	}
 	objects := splitValue(data)
 	root := objects[len(objects)-1].id
@@ -158,11 +158,11 @@ func (r *Repository) readAll(ctx context.Context, scope Scope, refs []reference,
 	}
 	absent, err := r.readByID(ctx, scope, ids, use)
 	if err == nil && len(absent) > 0 {
-		err = fmt.Errorf("a pack file of %q is missing: %w", scope, &snapshotstore.MissingError{ID: absent[0]})
+		err = fmt.Errorf("part of the backup of %q is missing from the remote (a pack file is missing): %w", scope, &snapshotstore.MissingError{ID: absent[0]})
 	}
 	return err
 }
 
 func errValue(id tree.ID) error {
-	return fmt.Errorf("object %s: %w: it is not a valid chunk or list of chunks", id, ErrDamaged)
+	return fmt.Errorf("object %s: %w: this part of the backup cannot be decoded (it is not a valid chunk or list of chunks)", id, ErrDamaged)
 }

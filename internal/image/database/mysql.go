@@ -100,7 +100,7 @@ func (m mySQL) readAll(ctx context.Context, s Session) error {
 	if err := m.check(ctx, s, login, tables.Stdout); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w as root, so only the tables of %s were read", ErrNoAccess, user)
+	return fmt.Errorf("%w as the database's root user, so only the tables that user %s can read were checked", ErrNoAccess, user)
 }
 
 // check walks the indexes of the tables that storedTables has listed, and reads their rows. A dump would fail at a broken view.

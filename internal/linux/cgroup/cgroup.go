@@ -21,7 +21,7 @@ func Locate(pid, controller string) (string, error) {
 	}
 	dir := directory(string(mounts), string(own), controller)
 	if dir == "" {
-		return "", fmt.Errorf("no control groups are mounted%s", map[bool]string{false: " with " + controller, true: " in version 2"}[controller == ""])
+		return "", fmt.Errorf("no %s is mounted on this machine", map[bool]string{false: "cgroup file system with the controller " + controller, true: "cgroup v2 file system"}[controller == ""])
 	}
 	return dir, nil
 }

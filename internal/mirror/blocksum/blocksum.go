@@ -63,7 +63,7 @@ func (s Sums) DataBytes() (bytes int64) {
 // SumFile reads a part of a file from the disk itself, past the page cache, if the file system allows that.
 func SumFile(path string, part Part) (Sums, error) {
 	if part.Offset < 0 || part.Length <= 0 || part.Length > PartSize || (part.Offset|part.Length)%BlockSize != 0 {
-		return nil, fmt.Errorf("the range of %d bytes at offset %d is not a valid part of a disk", part.Length, part.Offset)
+		return nil, fmt.Errorf("internal error: checksums were requested for an invalid range of the mirrored disk (%d bytes at offset %d)", part.Length, part.Offset)
 	}
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
 	if errors.Is(err, unix.EINVAL) {
@@ -128,4 +128,4 @@ func Differences(ctx context.Context, look Look) (blocks int, _ error) {
 	return len(suspects), nil
 }
 
-var errLength = errors.New("the two copies of the mirrored disk returned different numbers of checksums")
+var errLength = errors.New("the two copies of the mirrored disk cannot be compared, because their nodes returned different numbers of checksums")

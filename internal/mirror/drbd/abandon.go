@@ -75,7 +75,7 @@ func (d Disk) Close(ctx context.Context) error {
 
 // leaveSlot parts from a device that somebody keeps open. It has neither files nor a peer, and fails all I/O.
 func (d Disk) leaveSlot(s slot) error {
-	errBusy := fmt.Errorf("abandon %s: the underlying disk does not answer", d.Name)
+	errBusy := fmt.Errorf("cannot detach mirrored disk %s, because the underlying disk does not answer", d.Name)
 	if err := eachLoop(d.dataFile(), func(int) error { return errBusy }); errors.Is(err, errBusy) {
 		return err
 	}

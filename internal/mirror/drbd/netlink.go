@@ -23,7 +23,7 @@ func findFamily(name string) (uint16, error) {
 		}
 		answer = answer[aligned(int(native.Uint16(answer))):]
 	}
-	return 0, errors.New("the kernel's netlink reply has no family id")
+	return 0, errors.New("the kernel's reply does not say how to reach the DRBD module (the netlink family id is missing)")
 }
 
 // request returns what follows the generic header in the kernel's answer.

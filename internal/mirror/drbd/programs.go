@@ -85,7 +85,7 @@ func (s slot) inOrder(ctx context.Context, args ...string) error {
 	}
 	defer lock.Close()
 	if err := persist(ctx, func() error { return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
-		return fmt.Errorf("an earlier drbdsetup for %s is still running: %w", s.resource(), err)
+		return fmt.Errorf("cannot configure DRBD resource %s, because an earlier drbdsetup command is still running and holds the lock (%w)", s.resource(), err)
 	}
 	return runHolding(ctx, []*os.File{lock}, "drbdsetup", args...)
 }

@@ -52,7 +52,7 @@ func (d Disk) vacate(ctx context.Context, s slot) error {
 	}
 	err := persist(ctx, unmount)
 	if users := usersOf(s.mountPoints()); err != nil && len(users) > 0 {
-		return fmt.Errorf("kill %v, which uses the mirrored disk: %w", users[0], err)
+		return fmt.Errorf("the mirrored disk cannot be unmounted while a process uses it: kill %v (%w)", users[0], err)
 	}
 	return err
 }

@@ -181,7 +181,7 @@ func (d Disk) readPoint() string { return filepath.Join(d.Dir, "read") }
 // Read mounts a copy that is down, without DRBD. That changes blocks behind DRBD's back, so only Blank or Delete may follow.
 func (d Disk) Read(ctx context.Context, use func(stateDir string) error) error {
 	if _, err := d.device(); !errors.Is(err, ErrDown) {
-		return errors.Join(fmt.Errorf("read %s: the DRBD device must be down first", d.Name), err)
+		return errors.Join(fmt.Errorf("cannot read this node's copy of mirrored disk %s while its DRBD device is up", d.Name), err)
 	}
 	if err := d.endRead(ctx); err != nil {
 		return err

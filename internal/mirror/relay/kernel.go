@@ -48,7 +48,7 @@ func (k kernel) acceptOne(ctx context.Context, door *net.TCPListener) (*net.TCPC
 			return c, nil
 		}
 		c.Close()
-		k.report(fmt.Errorf("a connection to %s was refused: %w", k.pair.Relay, err))
+		k.report(fmt.Errorf("the mirror's relay process rejected a connection to %s, because the client may not be DRBD: %w", k.pair.Relay, err))
 	}
 }
 
@@ -72,7 +72,7 @@ func (k kernel) dial(ctx context.Context) (*net.TCPConn, error) {
 func (k kernel) listens() bool {
 	err := k.check(k.pair.Own, netip.AddrPortFrom(netip.IPv4Unspecified(), 0), unix.BPF_TCP_LISTEN)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
-		k.report(fmt.Errorf("the listener at %s was refused: %w", k.pair.Own, err))
+		k.report(fmt.Errorf("the mirror's relay process does not connect to %s, because the listener there may not be DRBD: %w", k.pair.Own, err))
 	}
 	return err == nil
 }
@@ -81,12 +81,12 @@ func (k kernel) listens() bool {
 func (k kernel) check(local, remote netip.AddrPort, state uint8) error {
 	switch o, err := ownerOf(local, remote); {
 	case err != nil:
-		return fmt.Errorf("query the kernel module tcp_diag for the socket's owner: %w", err)
+		return fmt.Errorf("the owner of its socket cannot be checked with the kernel module tcp_diag: %w", err)
 	case o.state != state || o.inode == 0: // a closed socket seems to be root's
-		return errors.New("the socket is closed")
+		return errors.New("its socket was closed before the owner could be checked")
 	case k.pair.Simulated && int(o.uid) == os.Geteuid():
 	case o.uid != 0 || o.cgroup > rootCgroup:
-		return fmt.Errorf("the socket does not belong to the kernel, but to user %d in control group %d", o.uid, o.cgroup)
+		return fmt.Errorf("its socket belongs to user %d in control group %d, not to the kernel", o.uid, o.cgroup)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func socketOf(dataDir, name string) detached.Socket {
 // Ensure starts or updates the relay of a pair. A change of Peer alone leaves an established stream as it is.
 func Ensure(ctx context.Context, p Pair) error {
 	if p.Secret == "" || !isLocal(p.Own) || !isLocal(p.Relay) {
-		return fmt.Errorf("the relay of %s needs a secret, and two addresses on the loopback device", p.Name)
+		return fmt.Errorf("internal error: the relay process of mirrored disk %s cannot start, because its configuration lacks the shared secret or two loopback addresses", p.Name)
 	}
 	dir, err := filepath.Abs(p.DataDir)
 	if err != nil {

@@ -69,14 +69,14 @@ func (p Peer) Below(ancestor int) (bool, error) {
 	for pid := p.PID; pid > 1 && !below; {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
-			return false, fmt.Errorf("find out where process %d comes from: %w", p.PID, err)
+			return false, fmt.Errorf("cannot find the parent processes of process %d: %w", p.PID, err)
 		}
 		fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // a program's name may have spaces and brackets
 		if len(fields) < 2 {
-			return false, fmt.Errorf("find out where process %d comes from: %q", p.PID, b)
+			return false, fmt.Errorf("cannot find the parent processes of process %d: a stat file in /proc has the unexpected content %q", p.PID, b)
 		}
 		if pid, err = strconv.Atoi(fields[1]); err != nil {
-			return false, fmt.Errorf("find out where process %d comes from: %w", p.PID, err)
+			return false, fmt.Errorf("cannot find the parent processes of process %d: %w", p.PID, err)
 		}
 		below = pid == ancestor
 	}
@@ -96,7 +96,7 @@ func CheckPeer(c *net.UnixConn) error {
 	}
 	defer p.Close()
 	if p.UID != 0 && p.UID != os.Geteuid() {
-		return fmt.Errorf("refused a connection from uid %d", p.UID)
+		return fmt.Errorf("refused a connection from uid %d: the process at the other end of the Unix socket must run as root or as the same user as this process", p.UID)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (p Peer) Kill() (err error) {
 	case p.PID > 0:
 		err = unix.Kill(p.PID, unix.SIGKILL)
 	default:
-		err = errors.New("the process is in another PID namespace")
+		err = errors.New("the process at the other end of the Unix socket cannot be killed, because it is in another PID namespace")
 	}
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill process %d: %w", p.PID, err)

@@ -66,7 +66,7 @@ func shorten(dir string) (string, error) {
 	}
 	links, err := linksDir()
 	if err != nil {
-		return "", fmt.Errorf("create a shorter path to the socket directory %s: %w", dir, err)
+		return "", fmt.Errorf("the path of PostgreSQL's socket directory %s is too long or contains a comma, and a link to it cannot be created: %w", dir, err)
 	}
 	link := filepath.Join(links, fmt.Sprintf("%.12x", sha256.Sum256([]byte(dir))))
 	if err := os.Symlink(dir, link); errors.Is(err, fs.ErrExist) {
