@@ -444,7 +444,7 @@ func readSmall(root *os.Root, path string, max int64) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(f, max+1))
 	if err == nil && int64(len(b)) > max {
-		err = fmt.Errorf("read %q: more than %d bytes", path, max)
+		err = fmt.Errorf("read %q: the file has more than %d bytes", path, max)
 	}
 	return b, err
 }

@@ -57,7 +57,7 @@ func (b behind) Wake(id string) bool {
 	}
 	b.k.minders.Go(func() {
 		if _, err := b.k.start(spec); err != nil {
-			b.k.log.Warn("starting a service on demand", "id", id, "error", err)
+			b.k.log.Warn("starting a service on demand failed", "id", id, "error", err)
 			b.k.disarm(id) // the agent tries again, and says why it fails
 		}
 	})

@@ -70,6 +70,6 @@ func (k *keeper) thaw(in *instance) {
 		return
 	}
 	if in.frozen = false; in.thaw == nil {
-		k.log.Info("the node's lease is renewed: resuming the service's frozen processes", "start", in.spec.ID, "error", in.family.still(false))
+		k.log.Info("the node's lease is renewed, so the node may run the service again: resuming the service's frozen processes", "start", in.spec.ID, "error", in.family.still(false))
 	}
 }

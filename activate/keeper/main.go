@@ -309,6 +309,6 @@ func (k *keeper) saveTraffic() {
 		return
 	}
 	if err := k.addresses.SaveTraffic(trafficFile(k.home.dir)); err != nil {
-		k.log.Warn("saving the traffic counts", "error", err)
+		k.log.Warn("saving the traffic counts failed", "error", err)
 	}
 }

@@ -202,7 +202,7 @@ func (s *sectionWriter) pass(n int) error {
 func (s *sectionWriter) end(section string) error {
 	at := bytes.LastIndex(s.held, []byte(complete))
 	if at < max(0, len(s.held)-maxTrailer) {
-		return fmt.Errorf("the dump of section %s is not complete: its last line is missing", section)
+		return fmt.Errorf("the dump of pg_dump's section %s is not complete: its last line is missing", section)
 	}
 	return s.pass(at + len(complete))
 }

@@ -241,7 +241,7 @@ func describe(p activate.Payload) (*description, error) {
 // check refuses what no server has written: psql would cut a line at a zero byte, and the server a long name.
 func (d *description) check() error {
 	if strings.Contains(fmt.Sprint(*d), "\x00") {
-		return errors.New("the description of the database has a zero byte")
+		return errors.New("the description of the database has a zero byte, so the snapshot is damaged")
 	}
 	for _, r := range d.Roles {
 		if len(r.Name) > maxRoleName {

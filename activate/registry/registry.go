@@ -118,7 +118,7 @@ func (l *Registry) Deletable(in activate.Instance) error {
 		return &activate.NotGarbageError{Service: in.Service, Reason: "it is active"}
 	}
 	if _, err := os.Lstat(l.garbage(in)); errors.Is(err, fs.ErrNotExist) {
-		return &activate.NotGarbageError{Service: in.Service, Reason: "the data is not marked as garbage"}
+		return &activate.NotGarbageError{Service: in.Service, Reason: "the data is not marked as garbage, so it may still be in use"}
 	} else if err != nil {
 		return err
 	}

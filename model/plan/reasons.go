@@ -22,7 +22,7 @@ func PlacementReasons(s *state.State, in state.Intent, m *config.Model) map[stri
 	for r := range s.SystemRefs(in.System) {
 		service := c.named[r.Service]
 		if service == nil || r.Obsolete {
-			reasons[r.Key] = []string{"the instance is left over from an earlier deployment"}
+			reasons[r.Key] = []string{"the instance is left over from an earlier deployment, and is not part of the current one"}
 			continue
 		}
 		reasons[r.Key] = append(c.ties(service, r.InstanceSpec), c.choice(service, r.Node, common))

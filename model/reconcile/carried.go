@@ -44,9 +44,9 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // the new copy may not serve yet
 		return "", false
 	case r.OnMirror():
-		return "the service's data has been moved off the mirror", false
+		return "the service's data has been moved off the mirror, so this copy is outdated", false
 	case state.IsMirror(held.Carrier):
-		return "the service's data is on the mirror now", false
+		return "the service's data is on the mirror now, so this copy is outdated", false
 	}
 	return fmt.Sprintf("the service's data is now in another database server, on %s", s.NodeName(held.Node)), false
 }

@@ -71,7 +71,7 @@ func (p Promotion) Loss() string {
 		return "it may lack " + noun + "s, if it fell behind just before the cluster was rebuilt"
 	}
 	if p.Unconfirmed {
-		return "it may lack the last writes before it went down"
+		return "it may lack the last writes that the old primary accepted before it went down"
 	}
 	return "no acknowledged " + noun + " is lost"
 }

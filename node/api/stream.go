@@ -229,7 +229,7 @@ func readLine(r *bufio.Reader, limit int) ([]byte, error) {
 	for {
 		part, err := r.ReadSlice('\n')
 		if len(line)+len(part) > limit {
-			return nil, &Error{Code: CodeFailed, Message: fmt.Sprintf("a line of the answer is longer than %d bytes", limit)}
+			return nil, &Error{Code: CodeFailed, Message: fmt.Sprintf("a line of the node's answer is longer than %d bytes", limit)}
 		}
 		line = append(line, part...)
 		switch {
@@ -256,7 +256,7 @@ func trimEnd(line []byte) []byte {
 func decodeLine[T any](raw []byte) (T, error) {
 	var item T
 	if err := json.Unmarshal(raw, &item); err != nil {
-		return item, &Error{Code: CodeFailed, Message: "decode line of the answer: " + err.Error()}
+		return item, &Error{Code: CodeFailed, Message: "decode a line of the node's answer: " + err.Error()}
 	}
 	var failure struct {
 		Error *Error `json:"error"`

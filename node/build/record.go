@@ -35,9 +35,9 @@ func checkRecord(s *state.State, system string, r state.BuildRecord) error {
 	case !s.IsMember(r.Origin):
 		return errors.New("the last build was done by a node that was removed")
 	case builder.Role() != state.RoleManager:
-		return fmt.Errorf("the last build was done by %s, which is a worker", builder.Name)
+		return fmt.Errorf("the last build was done by %s, which is a worker node, and the builds of workers are not trusted", builder.Name)
 	case len(builder.Key) != ed25519.PublicKeySize || !ed25519.Verify(builder.Key, signedText(s, r), r.Signature):
-		return fmt.Errorf("the record of the last build is not signed by %s", builder.Name)
+		return fmt.Errorf("the record of the last build is not signed by %s, so that build is not trusted", builder.Name)
 	}
 	return nil
 }

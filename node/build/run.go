@@ -255,7 +255,7 @@ func (p *initPipes) status() (initStatus, error) {
 		err = json.Unmarshal(b, &st)
 	}
 	if err != nil {
-		return st, errors.New("the sandbox ended early")
+		return st, errors.New("the sandbox ended early, before the build command had finished")
 	}
 	return st, nil
 }

@@ -40,7 +40,7 @@ func bringsSecrets(plan api.Plan) bool { return plan.TakesSecrets && !plan.Empty
 // setSecrets sets the secrets of an approved plan that does not bring them.
 func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
 	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
-		return &api.Error{Code: api.CodeConflict, Message: "this deployment has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
+		return &api.Error{Code: api.CodeConflict, Message: "this deployment has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which are running now, and which it would stop",
 			Hint: "Deploy it as another system with --system NAME, or add --replace."}
 	}
 	for _, name := range names {

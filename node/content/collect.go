@@ -51,7 +51,7 @@ func (c *Store) collect(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait.For(ctx, collectEvery)
 		if err := rounds.round(ctx); err != nil && ctx.Err() == nil {
-			c.cfg.Log.Warn("collecting packages", "err", err)
+			c.cfg.Log.Warn("deleting unused packages failed", "err", err)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (c *Store) copyToOthers(ctx context.Context, trees []string, want int) erro
 			}
 			continue
 		}
-		c.cfg.Log.Warn("copying packages", "to", s.NodeName(node), "err", err)
+		c.cfg.Log.Warn("copying packages to another node failed", "to", s.NodeName(node), "err", err)
 		last = err
 	}
 	if last != nil {

@@ -174,7 +174,7 @@ func (e *evictor) round(ctx context.Context, q roomRequest) {
 			break
 		}
 		if err := step(ctx, s); err != nil && ctx.Err() == nil { // the next may still help
-			e.cfg.Log.Warn("making room", "err", err)
+			e.cfg.Log.Warn("freeing disk space failed", "err", err)
 		}
 	}
 	e.ended, e.rest = time.Now(), min(max(roundRest*time.Since(began), leastRest), mostRest)

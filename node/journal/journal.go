@@ -81,7 +81,7 @@ func (f File) Keep(ctx context.Context, r Replica, log *slog.Logger) error {
 		awaitDue(ctx, r, changed, written, pause)
 		began, s := time.Now(), r.State()
 		if err := f.Write(s); err != nil {
-			log.Warn("writing the journal", "err", err)
+			log.Warn("writing the journal, this node's copy of the cluster state, failed", "err", err)
 			wait.For(ctx, late)
 			continue
 		}

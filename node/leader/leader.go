@@ -160,7 +160,7 @@ func (l *Leader) propose(ctx context.Context, cmds []state.Command) (refused str
 		results, err := l.cfg.Replica.ProposeLocal(ctx, group...)
 		if err != nil {
 			if ctx.Err() == nil {
-				l.cfg.Log.Warn("proposing a decision", "err", err)
+				l.cfg.Log.Warn("proposing a decision to the other voters failed", "err", err)
 			}
 			return err.Error()
 		}
@@ -188,7 +188,7 @@ func Event(s *state.State, c state.Command) api.Event {
 	case state.Fence:
 		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is still down: services with a short lease have stopped on that node, but others may still be running"}
 	case state.ExpireLeases:
-		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v have expired", s.NodeName(c.Node), c.Term)}
+		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v have expired, so the services that needed them may start on other nodes", s.NodeName(c.Node), c.Term)}
 	case state.TakeOver:
 		snap := s.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: plan.GoesOnFrom(s, snap, c.Node) + ", which is down"}

@@ -20,12 +20,12 @@ func (l *Leader) keepSealed(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := l.sealToServers(ctx); err != nil && ctx.Err() == nil {
-			l.cfg.Log.Warn("sealing the CA's key", "err", err)
+			l.cfg.Log.Warn("encrypting the CA's key for the managers failed", "err", err)
 			wait.For(ctx, time.Second)
 			continue
 		}
 		if err := l.sealToReaders(ctx); err != nil && ctx.Err() == nil {
-			l.cfg.Log.Warn("sealing secrets", "err", err)
+			l.cfg.Log.Warn("encrypting secrets for the nodes that need them failed", "err", err)
 			wait.For(ctx, time.Second)
 			wait.Until(ctx, time.Now().Add(sealAgain), changed)
 			continue
@@ -117,7 +117,7 @@ func (l *Leader) trimSnapshots(ctx context.Context) {
 		}
 		_, err := l.cfg.Replica.ProposeLocal(ctx, state.DropSnapshots{Keys: drop[:min(len(drop), maxTrim)]})
 		if err != nil && ctx.Err() == nil {
-			l.cfg.Log.Warn("dropping old snapshots", "err", err)
+			l.cfg.Log.Warn("dropping old snapshots failed", "err", err)
 		}
 	}
 }

@@ -75,7 +75,7 @@ func (r *Rebuilder) Reconstruct(ctx context.Context, req api.ReconstructRequest)
 		return plan.Reconstruction, &api.Error{Code: api.CodeStale, Message: "the journal changed while it was fetched", Hint: "Try again."}
 	}
 	return plan.Reconstruction, r.begin(ctx, s, found, req.RecoveryKey, "reconstructed",
-		fmt.Sprintf("the cluster continues from the journal of %s, at entry %d; missing: %s", plan.From, plan.Index, strings.Join(plan.Missing, ", ")))
+		fmt.Sprintf("rebuilt from the nodes' journals: the cluster continues from the journal of %s, at entry %d; missing: %s", plan.From, plan.Index, strings.Join(plan.Missing, ", ")))
 }
 
 // knownBy fetches the newest State that a node knows to be committed.

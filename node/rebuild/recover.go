@@ -98,7 +98,7 @@ func (r *Rebuilder) Recover(ctx context.Context, req api.RecoverRequest) (api.Re
 		return plan.Recovery, &api.Error{Code: api.CodeStale, Message: "the state from which the cluster would continue has changed since it was shown", Hint: "Run the command again to see the new plan."}
 	}
 	return plan.Recovery, r.begin(ctx, s, found, req.RecoveryKey, "recovered",
-		fmt.Sprintf("the cluster continues from the state on %s, at entry %d; voters that are lost: %s", plan.From, plan.Index, strings.Join(plan.Silent, ", ")))
+		fmt.Sprintf("recovered from a lost quorum: the cluster continues from the state on %s, at entry %d; voters that are lost: %s", plan.From, plan.Index, strings.Join(plan.Silent, ", ")))
 }
 
 // complete fetches the chosen State, and describes it in the plan.

@@ -184,7 +184,7 @@ func check(s *state.State, req api.SecretRequest) error {
 	case len(req.Value) == 0:
 		return &api.Error{Code: api.CodeUsage, Message: "the secret's value is empty", Hint: "Give the value on standard input, or with --file FILE."}
 	case state.IsLogin(req.Name) && !plainText.Match(bytes.TrimRight(req.Value, "\r\n")):
-		return &api.Error{Code: api.CodeUsage, Message: strings.TrimSuffix(fmt.Sprintf("secret %s is part of a URL; %s", req.Name, hiddenBytes(req)), "; "),
+		return &api.Error{Code: api.CodeUsage, Message: strings.TrimSuffix(fmt.Sprintf("secret %s is part of a URL, and its value has characters that a URL cannot contain; %s", req.Name, hiddenBytes(req)), "; "),
 			Hint: "Use letters, digits, hyphens and underscores only."}
 	case len(req.Value) > state.MaxSecret:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret can have at most %d KB, and this value has %d", state.MaxSecret>>10, (len(req.Value)+1023)>>10)}

@@ -88,7 +88,7 @@ func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 	if err := volumes.Export(snap, w, stored); errors.Is(err, archive.ErrNoPath) {
 		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "Paths are relative to the top directory of the service's data."})
 	} else if err != nil {
-		n.cfg.Log.Warn("sending an archive", "snapshot", id, "err", err)
+		n.cfg.Log.Warn("sending a snapshot as an archive failed", "snapshot", id, "err", err)
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -169,7 +169,7 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		return out
 	}
 	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && s.Policy(inst.System, inst.Service).Every == 0 {
-		out.Summary = "the service's data is in the snapshot of " + server
+		out.Summary = "the service's data is in the snapshot of its database server, " + server
 		return out
 	}
 	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {

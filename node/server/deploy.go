@@ -341,7 +341,7 @@ type deploys struct {
 // explain composes the change again, and adds to its plan why services are where they are.
 func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error {
 	if req.Kind != state.KindDeploy && req.Kind != "" {
-		return &api.Error{Code: api.CodeUsage, Message: "only the plan of a deploy can be explained"}
+		return &api.Error{Code: api.CodeUsage, Message: "only the plan of a deploy can be explained, not that of a rollback or another change"}
 	}
 	m, diags := plan.NewEdition(s).Parse(ParseModel, u.draft.Source)
 	if diags.HasErrors() {

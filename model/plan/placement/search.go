@@ -22,7 +22,7 @@ func (s *Solver) optimize(items []int) {
 	x := newSearch(s, items)
 	x.objective, x.moveCost = cmp.Or(s.p.Minimize, MinLoad), s.p.MoveCost
 	x.run()
-	what := map[Objective]string{MinLoad: "the spread", MinCost: "the cost", MinLinks: "the number of links between nodes"}[x.objective]
+	what := map[Objective]string{MinLoad: "the spread", MinCost: "the cost", MinLinks: "the number of links between nodes (dependencies that cross from one node to another)"}[x.objective]
 	switch value := s.optimum(x.objective, x.best.value); {
 	case !x.cutOff:
 		s.notes = append(s.notes, fmt.Sprintf("%s is optimal: %s", what, value))

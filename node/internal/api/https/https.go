@@ -91,7 +91,7 @@ func (l *listener) condition(err error) health.Listener {
 func (l *listener) status(err error) string {
 	switch serving := l.serving.Load(); {
 	case serving && err != nil:
-		return "HTTPS keeps its current certificate: " + err.Error()
+		return "the new certificate for the API is refused, so HTTPS keeps its current certificate: " + err.Error()
 	case serving:
 		return "HTTPS is served on " + l.Listen + ", with a certificate valid until " + l.cert.Load().Leaf.NotAfter.Format(time.DateOnly)
 	case err != nil:

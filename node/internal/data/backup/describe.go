@@ -149,7 +149,7 @@ func consequences(s *state.State) (warnings []string) {
 		restarted = "a daily snapshot will restart %s. With state { freeze = true } a service is only paused; offsite = false excludes it from backups"
 		unmanaged = "not backed up, because they declare no data to manage: %s. If one of these services stores data, give it a state block"
 		optedOut  = "not backed up, because of offsite = false: %s"
-		carried   = "backed up with their server, despite offsite = false: %s"
+		carried   = "these databases are backed up with their server, despite offsite = false: %s"
 	)
 	services := map[string][]string{}
 	for _, r := range s.Instances.Refs("") {

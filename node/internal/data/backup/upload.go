@@ -198,7 +198,7 @@ func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolder
 	}
 	err := u.add(ctx, ScopeOf(component), sources, snap.ID, snap.Facts)
 	if err != nil && holding == "" && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {
-		return fmt.Errorf("%s is down, and no other node that is up has a copy", now.NodeName(snap.Node))
+		return fmt.Errorf("%s is down, and no other node that is up has a copy of the data to back up", now.NodeName(snap.Node))
 	}
 	return err
 }

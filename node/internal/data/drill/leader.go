@@ -223,7 +223,7 @@ func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
 		results, err = a.conclude(ctx)
 	}
 	if err != nil {
-		d.cfg.Log.Warn("recording a drill", "service", req.subject.Service, "err", err)
+		d.cfg.Log.Warn("recording the result of a restore drill failed", "service", req.subject.Service, "err", err)
 		if !errors.As(err, new(*state.ResultError)) {
 			return api.DrillEvent{Error: &api.Error{Code: api.CodeNoQuorum, Message: "the restore drill was interrupted because the cluster lost its leader", Hint: "The next leader repeats the drill: see isonomia events."}}
 		}

@@ -27,7 +27,7 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Serve
 		return err
 	}
 	if seen.Role != engine.Replica && standby.Runs() && time.Since(r.trouble.since) < reconcile.FormerPrimaryGrace {
-		return transient{errors.New("the former primary is still running")}
+		return transient{errors.New("the former primary is still running on this node, and must stop before it can become a replica")}
 	}
 	d := standby.Diagnose(ctx, offer, seen, &r.trouble.progress)
 	if r.trouble.misreads++; d.Unreadable == nil {
@@ -91,7 +91,7 @@ func (r *replica) counted(err error) error {
 	r.trouble.failures++
 	r.trouble.copyAfter = time.Now().Add(min(reconcile.Backoff(r.trouble.failures), copyPause))
 	if r.trouble.failures < maxFailures && !disk.IsFull(err) {
-		r.cfg.Log.Info("making a replica", "server", r.component, "err", err)
+		r.cfg.Log.Info("making a replica of a database server failed", "server", r.component, "err", err)
 		return transient{err}
 	}
 	return err

@@ -53,7 +53,7 @@ func (x *mirror) repeat(ctx context.Context, every time.Duration, step func(cont
 	for complaint := ""; ctx.Err() == nil; wait.For(ctx, every) {
 		if err := step(ctx); err != nil && err.Error() != complaint && ctx.Err() == nil {
 			complaint = err.Error()
-			x.cfg.Log.Warn("guarding a mirror", "system", x.system, "err", err)
+			x.cfg.Log.Warn("a periodic check or repair of a mirrored disk failed", "system", x.system, "err", err)
 		}
 	}
 }

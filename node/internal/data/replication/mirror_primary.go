@@ -248,7 +248,7 @@ func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to stri
 			linked = time.Now()
 		}
 	}
-	return "", errors.New("the mirror's replica on the destination node is not in sync")
+	return "", errors.New("the mirror's replica on the destination node is not in sync, so the mirror cannot move there yet")
 }
 
 // tryHandOver keeps the primary for as long as the replica has to catch up.

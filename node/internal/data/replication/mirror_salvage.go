@@ -53,11 +53,11 @@ func (x *mirror) saveDiffering(ctx context.Context, me state.Replica) error {
 // save is saveStates with a pause after each failure.
 func (x *mirror) save(ctx context.Context, own reconcile.MirrorCopy) error {
 	if time.Now().Before(x.retryAfter) {
-		return errors.New(cmp.Or(x.problem, "the node's old copy of the mirror has not been saved yet"))
+		return errors.New(cmp.Or(x.problem, "the node's old copy of the mirror has not been saved yet as a snapshot"))
 	}
 	if err := x.saveStates(ctx, own); err != nil {
 		x.retryAfter = time.Now().Add(copyPause)
-		return fmt.Errorf("the node's old copy of the mirror has not been saved yet: %w", err)
+		return fmt.Errorf("the node's old copy of the mirror has not been saved yet as a snapshot: %w", err)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (m *Manager) compare(ctx context.Context, component string, inspect func(co
 		s := m.cfg.Cluster.State()
 		all := s.Replication.At(component)
 		if all.Primary != m.cfg.Node {
-			return 0, errors.New("a replica has been promoted in place of this primary")
+			return 0, errors.New("this node is no longer the primary: a replica has been promoted in place of this primary")
 		}
 		copies := m.Survey(ctx, component, toCompare(s, all, own), requestTimeout)
 		switch opening, ahead := reconcile.DecideOpening(s, component, own, copies, time.Since(began)); {

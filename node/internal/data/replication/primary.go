@@ -56,7 +56,7 @@ func (p *primary) run(ctx context.Context) {
 		next := time.Now().Add(p.pause(all))
 		if _, runs := reconcile.ReplicatedServer(s, p.component); err != nil {
 			if err.Error() != complaint && !errors.Is(err, engine.ErrNotRunning) && ctx.Err() == nil {
-				p.cfg.Log.Info("watching replicas", "server", p.component, "err", err)
+				p.cfg.Log.Info("checking the replicas of a database server failed", "server", p.component, "err", err)
 			}
 			if complaint = err.Error(); !runs {
 				next = time.Time{}

@@ -39,7 +39,7 @@ func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Se
 		return fmt.Errorf("the replica cannot be promoted: %w", err)
 	}
 	if standby.Runs() && role != engine.Replica {
-		return transient{errors.New("the former primary is still running")}
+		return transient{errors.New("the former primary is still running on this node, and must stop before it can become a replica")}
 	} else if standby.Runs() {
 		r.reserve(ctx, s, r.component)
 		_, err := standby.Follow(ctx, engine.Upstream{Node: r.cfg.Node})

@@ -105,7 +105,7 @@ func (r *replica) pass(ctx context.Context) (over bool) {
 	case ctx.Err() != nil:
 		return false
 	case errors.As(err, &transient{}):
-		r.cfg.Log.Debug("keeping a replica", "server", r.component, "err", err)
+		r.cfg.Log.Debug("keeping this node's replica running failed", "server", r.component, "err", err)
 		r.noteHoldup(&r.trouble.holdup, s, err)
 	case err != nil:
 		r.problem = r.complaint(r.problem, err)
@@ -120,7 +120,7 @@ func (l *loop) complaint(was string, err error) string {
 	if topic, _, _ := strings.Cut(text, ":"); strings.HasPrefix(was, topic) {
 		return was
 	}
-	l.cfg.Log.Warn("keeping a replica", "server", l.component, "err", err)
+	l.cfg.Log.Warn("keeping this node's replica running failed", "server", l.component, "err", err)
 	return text
 }
 

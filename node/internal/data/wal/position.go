@@ -59,7 +59,7 @@ func (p *Position) Record(ctx context.Context, label func(*state.Snapshot)) (sta
 
 func (p *Position) checkChain() error {
 	if p.work.head.ID == "" {
-		return errors.New("the WAL archive needs a new base backup first")
+		return errors.New("the WAL archive needs a new base backup first, before it can be continued")
 	}
 	return nil
 }

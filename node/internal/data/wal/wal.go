@@ -166,7 +166,7 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 			how = wholeSegment
 		}
 		if _, err := m.addToChain(ctx, ar, r, how, nil); err != nil && ctx.Err() == nil {
-			m.cfg.Log.Warn("archiving", "service", service, "err", err)
+			m.cfg.Log.Warn("archiving a database's WAL failed", "service", service, "err", err)
 		}
 	}
 }

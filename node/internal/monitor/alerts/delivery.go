@@ -94,7 +94,7 @@ func (a *Alerter) settle(ctx context.Context) {
 			continue
 		}
 		if l.failures++; l.failures == 1 {
-			a.cfg.Log.Warn("delivering alerts", "receiver", name, "err", at.err)
+			a.cfg.Log.Warn("delivering alerts failed", "receiver", name, "err", at.err)
 		}
 		l.retry = at.began.Add(time.Duration(min(l.failures, maxRetryChecks)) * interval(a.cfg.Known()))
 		if e, ok := errors.AsType[*notify.Error](at.err); ok && e.RetryAfter > 0 {

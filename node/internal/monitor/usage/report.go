@@ -64,7 +64,7 @@ type Report struct {
 // Report sums up the stored minutes and the one that has begun.
 func (m *Meter) Report(ctx context.Context, q ReportQuery) (Report, error) {
 	if q.Step > 0 && q.Until.Sub(q.Since)/q.Step > 2*MaxPeriods {
-		return Report{}, errors.New("the query has too many periods")
+		return Report{}, errors.New("the query has too many periods: choose a shorter time range or longer steps")
 	}
 	sum := newSummary(q)
 	if err := m.archive.read(ctx, q.Since, q.Until.Add(longestSplit), q.choose, sum.add); err != nil {

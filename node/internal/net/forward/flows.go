@@ -68,7 +68,7 @@ func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, rea
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
 	if err := ipv4.NewPacketConn(socket).SetControlMessage(ipv4.FlagDst, true); err != nil {
-		f.cfg.Log.Warn("datagrams cannot be forwarded", "err", err)
+		f.cfg.Log.Warn("UDP datagrams cannot be forwarded to other nodes", "err", err)
 		return
 	}
 	for buf, control := make([]byte, maxDatagram), ipv4.NewControlMessage(ipv4.FlagDst); ; {

@@ -92,7 +92,7 @@ func (x *exchange) end(panicked any) {
 	if panicked != nil {
 		x.broken = true
 		if err, _ := panicked.(error); !errors.Is(err, http.ErrAbortHandler) {
-			x.server.log.Error("serving a request", "panic", panicked, "stack", string(debug.Stack()))
+			x.server.log.Error("serving a request failed with a panic", "panic", panicked, "stack", string(debug.Stack()))
 			x.cancel(errUpstreamFailed)
 		}
 	}

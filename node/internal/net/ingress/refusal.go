@@ -25,7 +25,7 @@ var (
 	errConnect           = &refusal{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
 	errUnknownHost       = &refusal{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
 	errUnknownPath       = &refusal{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
-	errMisdirected       = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site."}
+	errMisdirected       = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site. Please send the request over a new connection."}
 	errNotAllowed        = &refusal{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
 	errUnauthorized      = &refusal{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
 	errTooLarge          = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
@@ -38,9 +38,9 @@ var (
 	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
 	errClientTimeout     = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
 	errNoFile            = &refusal{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}
-	errReadOnly          = &refusal{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read."}
+	errReadOnly          = &refusal{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read. This address accepts only GET and HEAD requests."}
 	errAuthFailed        = &refusal{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
-	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server."}
+	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server, because its administrator has not allowed that server."}
 	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The request is in a loop: the site's upstream server points back to the site."}
 	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client closed the connection."}
 )

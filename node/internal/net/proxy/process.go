@@ -55,7 +55,7 @@ func open(log *slog.Logger) (*process, error) {
 			err = p.load(name, content)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			log.Error("reading a file", "file", name, "err", err)
+			log.Error("reading a configuration file of the proxy failed", "file", name, "err", err)
 		}
 	}
 	return p, nil
@@ -112,7 +112,7 @@ func (p *process) run(channel *net.UnixConn) error {
 			p.serve(ctx, s)
 		}
 	}
-	p.log.Info("the proxy drains")
+	p.log.Info("the proxy drains: it accepts no new connections, and exits when the open ones have ended")
 	p.draining.Store(true)
 	time.AfterFunc(maxDrain, cut)
 	delete(sockets, SocketHTTP3) // its connections need it

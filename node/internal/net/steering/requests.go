@@ -175,7 +175,7 @@ func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool
 		return state.RecordDNS{Host: out.Host, Records: records}, nil
 	})
 	if err == nil && len(out.Replaced) > 0 {
-		m.emitf(api.EventDNS, system, "%s pointed to %s; the cluster replaces those DNS records at a user's request", out.Host, strings.Join(out.Replaced, ", "))
+		m.emitf(api.EventDNS, system, "%s pointed to %s; the cluster replaces those DNS records at a user's request, and manages them from now on", out.Host, strings.Join(out.Replaced, ", "))
 	}
 	return out, err
 }
