@@ -141,7 +141,7 @@ func (c *certificates) get() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("parse own certificate: %w", err)
 	}
 	if !c.id.Public().Equal(leaf.PublicKey) {
-		return nil, errors.New("this node's certificate is for another key")
+		return nil, errors.New("this node's TLS certificate does not match the node's private key")
 	}
 	cert := &tls.Certificate{Certificate: chain, PrivateKey: c.id.Key, Leaf: leaf}
 	c.last.Store(cert)

@@ -75,10 +75,10 @@ func ParseToken(s string) (Token, error) {
 	}
 	secret, err := lowerBase32.DecodeString(f[3])
 	if err != nil || len(secret) != secretBytes || lowerBase32.EncodeToString(secret) != f[3] {
-		return Token{}, fmt.Errorf("%w: its secret is not %d bytes", ErrTokenDamaged, secretBytes)
+		return Token{}, fmt.Errorf("%w (the secret part of the token does not decode to %d bytes)", ErrTokenDamaged, secretBytes)
 	}
 	if !validID(f[1]) || f[2] == "" {
-		return Token{}, fmt.Errorf("%w: its fields are invalid", ErrTokenDamaged)
+		return Token{}, fmt.Errorf("%w (the CA fingerprint or the id in the token is invalid)", ErrTokenDamaged)
 	}
 	return Token{CAFingerprint: f[1], ID: f[2], Secret: secret, Sent: sent}, nil
 }

@@ -30,7 +30,7 @@ const (
 type TwinError struct{ Here, There string } // addresses
 
 func (e *TwinError) Error() string {
-	return fmt.Sprintf("this node already runs at %s, and this machine is %s: one of the two machines is a copy of the other", e.There, e.Here)
+	return fmt.Sprintf("another machine, at %s, already runs with the identity of this node (this machine is at %s): one of the two machines is a copy of the other", e.There, e.Here)
 }
 
 // unlikeItself returns a *TwinError if this node still answers at the address that it had at its last start.

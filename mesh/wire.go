@@ -124,7 +124,7 @@ const (
 // writeFrame writes length and body in one piece.
 func writeFrame(w io.Writer, head, body []byte) error {
 	if len(body) > joinLimit {
-		return fmt.Errorf("write frame: %d bytes, the limit is %d", len(body), joinLimit)
+		return fmt.Errorf("the join message is too large to send: %d bytes, the limit is %d", len(body), joinLimit)
 	}
 	b := binary.BigEndian.AppendUint32(head, uint32(len(body)))
 	_, err := w.Write(append(b, body...))
@@ -140,7 +140,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 	}
 	size := binary.BigEndian.Uint32(n[:])
 	if size > joinLimit {
-		return nil, fmt.Errorf("read frame: %d bytes, the limit is %d", size, joinLimit)
+		return nil, fmt.Errorf("the other side sent a join message that is too large: %d bytes, the limit is %d", size, joinLimit)
 	}
 	body, err := io.ReadAll(io.LimitReader(r, int64(size)))
 	if err == nil && len(body) < int(size) {
@@ -183,7 +183,7 @@ func readJoinReply(r io.Reader) ([]byte, error) {
 	case joinNo:
 		return nil, parseRefusal(body)
 	}
-	return nil, fmt.Errorf("read join reply: unknown kind %d", kind[0])
+	return nil, fmt.Errorf("the reply to the join request is not understood by this release of Isonomia (unknown message type %d)", kind[0])
 }
 
 func parseRefusal(body []byte) error {

@@ -44,7 +44,7 @@ const (
 	notBaseline Reason = "only the newest baseline runs, and only before all other migrations"
 	inBaseline  Reason = "a baseline migration replaces this file"
 	onlyNew     Reason = "files in the package's root run only in a new database"
-	notYet      Reason = "the earlier release of Isonomia does not support this file; the file is considered when the package next changes, once all nodes are upgraded"
+	notYet      Reason = "some nodes run an older release of Isonomia, which does not support this file; the file can run after you upgrade all nodes and deploy a changed package"
 )
 
 // Omission is a file that looks like SQL and does not run.

@@ -113,7 +113,7 @@ func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 	out, err := p.Forecast(nil, rules)
 	for i, r := range out.Run {
 		if strings.Contains(r.Path, "/") {
-			out.Run[i].Notes = append(r.Notes, "unless the database's migration history shows that it must not run")
+			out.Run[i].Notes = append(r.Notes, "unless the database's migration history shows that the file has already run or is to be skipped")
 		}
 	}
 	if out.Schema.Count > 0 { // the counts of two histories do not compare: the database judges
@@ -199,7 +199,7 @@ func (p Package) CheckPlain(had *Deployed) error {
 		}
 	}
 	if name != "" {
-		return fmt.Errorf("a node with the earlier release would not run %s as its author intended: upgrade isonomia on all nodes first", name)
+		return fmt.Errorf("some nodes run an older release of Isonomia, which would not run %s correctly: upgrade isonomia on all nodes first", name)
 	}
 	return nil
 }

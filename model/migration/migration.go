@@ -58,7 +58,7 @@ func Read(name string, text []byte) (Migration, error) {
 			continue
 		}
 		if value != "true" && value != "false" {
-			return m, fmt.Errorf("%s:%d: %s is %q: write true or false", name, number, key, value)
+			return m, fmt.Errorf("%s:%d: the option %s has the invalid value %q: write true or false", name, number, key, value)
 		}
 		switch key {
 		case "compatible":

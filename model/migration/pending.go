@@ -170,7 +170,7 @@ func (f *Folder) withCallbacks(r record, run []File) []File {
 	for _, file := range run {
 		all = append(append(append(all, at[beforeEachMigrate]...), file), at[afterEachMigrate]...)
 		if len(all) > maxRuns {
-			file.err = fmt.Errorf("the migrations and their callbacks would run more than %d files", maxRuns)
+			file.err = fmt.Errorf("too many SQL files would run: the migrations and their Flyway callbacks add up to more than %d files", maxRuns)
 			return []File{file}
 		}
 	}

@@ -20,11 +20,11 @@ func PassedOver(old *state.State, held []state.Snapshot, best state.Snapshot) (r
 	if usable := UsableSnapshots(held, best.CustodyKey()); len(usable) > 0 && usable[len(usable)-1].Generation > best.Generation {
 		best = usable[len(usable)-1]
 		told = max(told, best.Generation)
-		reasons = append(reasons, fmt.Sprintf("the newer snapshot %d was not taken at the same moment as the snapshots of the other volumes and databases", best.Generation))
+		reasons = append(reasons, fmt.Sprintf("this older snapshot is restored because the newer snapshot %d was not taken at the same moment as the snapshots of the other volumes and databases", best.Generation))
 	}
 	isMissing := func(x state.Snapshot) bool { return x.Generation > told || x.Generation > best.Generation && !x.Bad() }
 	if x, ok := old.NewestOwn(best.CustodyKey(), isMissing); ok {
-		reasons = append(reasons, fmt.Sprintf("the backup lacks the newer snapshot %d, taken at %s, because that snapshot was damaged or unreachable", x.Generation, x.At.UTC().Format(time.RFC3339)))
+		reasons = append(reasons, fmt.Sprintf("this older snapshot is restored because the backup lacks the newer snapshot %d, taken at %s, which was damaged or unreachable when the backup was made", x.Generation, x.At.UTC().Format(time.RFC3339)))
 	}
 	return reasons
 }

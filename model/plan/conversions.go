@@ -25,7 +25,7 @@ func (in Compose) conversionSource(s *config.Service) string {
 func (in Compose) convertsElsewhere(s *config.Service, id string) string {
 	source := in.conversionSource(s)
 	if holder := in.State.Custody.At(source).Node; source != "" && holder != id {
-		return fmt.Sprintf("replicas are being added to or removed from the service on %s, so its data can move only in a later deployment", in.State.NodeName(holder))
+		return fmt.Sprintf("replicas are being added to or removed from the service on %s, where its data is; the service can move to another node only in a later deployment", in.State.NodeName(holder))
 	}
 	return ""
 }
@@ -44,10 +44,10 @@ func (c *composer) checkConversions() {
 		switch held := c.in.State.Custody.At(source); {
 		case source == "":
 		case slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }):
-			c.fail(s.Range, fmt.Sprintf("the data of %q is now in %s, and cannot be moved back and restored from a snapshot in one step", s.Name, holder),
+			c.fail(s.Range, fmt.Sprintf("the data of %q moved to %s when replicas were added or removed, and cannot be moved back and restored from a snapshot in one step", s.Name, holder),
 				fmt.Sprintf("Roll back without --with-state, and then run: isonomia restore %s.", s.Name))
 		case !c.in.Adapt && (held.Node == "" || held.Wanted != ""):
-			c.fail(s.Range, fmt.Sprintf("the data for %q is in a snapshot of %s, which has not been restored yet", s.Name, holder),
+			c.fail(s.Range, fmt.Sprintf("the replicas of %q cannot be changed yet: its data must first be restored from a snapshot of %s", s.Name, holder),
 				"First deploy without changing replicas. Then change replicas in a second deployment.")
 		}
 	}

@@ -154,22 +154,22 @@ func (j *drillJudge) excuse(f DrillFault) (_ string, excused bool) {
 	case f.Kind == DrillDamaged, j.hasWorked(f.Service):
 		return "", false
 	case len(lacking) > 0:
-		return "the service may need " + strings.Join(lacking, ", ") + ", which the restore drill left out: ", true
+		return "the service may need " + strings.Join(lacking, ", ") + ", which the restore drill left out; the service failed with: ", true
 	case j.isEssential(f):
 		return "", false
 	case j.isExempt(f.Service):
-		return "the service has not worked in any restore drill yet: ", true
+		return "the service has not worked in any restore drill yet, so the backup may not be the cause of its failure: ", true
 	case !f.Program:
 		return "", false
 	case j.Outside != "" && f.Kind != DrillNotVerified: // a verify command is written for the sandbox
-		return fmt.Sprintf("the service may need %.100s, which a restore drill cannot reach: ", j.Outside), true
+		return fmt.Sprintf("the service may need %.100s, which a restore drill cannot reach; the service failed with: ", j.Outside), true
 	case len(j.empty) > 0:
-		return "the service may need the data of " + strings.Join(j.empty, ", ") + ": ", true
+		return "the service may need the data of " + strings.Join(j.empty, ", ") + ", which the restore drill did not restore; the service failed with: ", true
 	case f.Kind == DrillNotVerified:
 		return "", false
 	}
 	spec := j.instance(f.Service).Spec
-	return "the service is meant to run only once: ", spec.Launch.Supervision.Restart == state.RestartNo && len(spec.Ports) == 0
+	return "the service is meant to run only once, and may fail when it runs again on restored data; it failed with: ", spec.Launch.Supervision.Restart == state.RestartNo && len(spec.Ports) == 0
 }
 
 // mayLack returns the absent services that could have caused a fault. Its own dependents could not.

@@ -42,7 +42,7 @@ func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 		}
 	}
 	if len(open) > 0 {
-		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, although all clients may be inside the cluster; set expose = "cluster" to close the port, or "public" to confirm that it is public`, shortList(open)))
+		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, although perhaps only services in the cluster need to; set expose = "cluster" to block clients outside the cluster, or expose = "public" to confirm that the port is public`, shortList(open)))
 	}
 	if len(unscraped) > 0 {
 		warnings = append(warnings, fmt.Sprintf("a Prometheus outside this system cannot scrape %s from another machine; add the system of that Prometheus to allow, or serve the metrics on a public port", shortList(unscraped)))

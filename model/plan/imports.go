@@ -80,7 +80,7 @@ func ImportReturns(s *state.State, system string, m *config.Model, imports map[s
 	for _, name := range state.SortedKeys(imports) {
 		holder := m.VolumeHolder(name)
 		if holder == nil || !isManaged(holder) {
-			return nil, fmt.Errorf("%.80q is not a volume of this project or model", name)
+			return nil, fmt.Errorf("cannot import data: %.80q is not a volume of this project or model", name)
 		}
 		_, deployed := wantedOf(s, system, holder.Name)
 		switch _, kept := s.SnapshotByID(state.CustodyKey(system, holder.Name, holder.Type), imports[name]); {
@@ -109,11 +109,11 @@ func (p *Plan) describeBeginning(s *state.State, r state.InstanceSpec) string {
 		return describeReturn(s, r, p.Returns)
 	case s.ConversionSource(r) != "":
 		_, holder, _ := state.SplitCustodyKey(s.ConversionSource(r))
-		return "it gets the data of " + holder
+		return "it gets the data of " + holder + ", because replicas are being added or removed"
 	case !r.Managed || !kept:
 		return "it is new"
 	case s.IsLost(r.CustodyKey()):
-		return fmt.Sprintf("the service's data was lost with node %s, so the service waits until you run isonomia restore %s, with a snapshot or --empty", s.NodeName(held.LostWith), r.Service)
+		return fmt.Sprintf("the service's data was lost with node %s, so the service waits until you run isonomia restore %s to restore a snapshot, or the same command with --empty to start without data", s.NodeName(held.LostWith), r.Service)
 	}
 	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
 		return fmt.Sprintf("the service starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))

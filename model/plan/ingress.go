@@ -156,7 +156,7 @@ func tellMissingFiles(s *state.State, m Manifest) (warnings []string) {
 			for id, n := range s.Nodes.All() {
 				serves := s.IsMember(id) && in.ServedBy(n) && !n.Down && !n.Draining
 				if serves && !slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool { return r.Service == b.Service && r.Node == id }) {
-					warnings = append(warnings, fmt.Sprintf("node %s serves the ingress %s, but does not get the files of %s: list other nodes in the ingress", n.Name, in.Name(), b.Service))
+					warnings = append(warnings, fmt.Sprintf("node %s serves the ingress %s, but does not get the files of %s, because a pin or constraint excludes that node: list only nodes that have the files in the ingress", n.Name, in.Name(), b.Service))
 				}
 			}
 		}

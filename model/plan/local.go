@@ -48,7 +48,7 @@ func (u localUse) String() string {
 // wayOut ends a hint with how the two services could be on different nodes.
 func (u localUse) wayOut() string {
 	if u.closed {
-		return `set expose = "public" on the port.`
+		return `set expose = "public" on the port. A closed port is one that accepts connections only from inside the cluster.`
 	}
 	if u.target.IsMirror() {
 		return "remove the setting mirror, because all mirrored data of a system must be on the same node."
@@ -56,7 +56,7 @@ func (u localUse) wayOut() string {
 	if u.target.Type == types.Volume {
 		return "remove the volume, which exists on only one node. Several instances can share the volume on that node if you set per_node and exclusive = false."
 	}
-	return "do not use an output that is valid on only one node."
+	return "do not use an output that is valid on only one node, such as the path of a socket or file."
 }
 
 // localUses returns a service's uses of local outputs, one for each service that it uses.
@@ -201,7 +201,7 @@ func (c *composer) apart(g *group) {
 	}
 	summary := fmt.Sprintf("no node may run both service %q and service %q, which must share a node because the first uses %s of the second", u.service.Name, u.target.Name, u)
 	if c.in.Adapt {
-		c.warn("%s; both services wait for a suitable node", summary)
+		c.warn("%s; %s and %s wait until one node can run both", summary, u.service.Name, u.target.Name)
 		return
 	}
 	d := config.Problem(u.at, summary, "Pin both services to the same node, or "+u.wayOut())
@@ -252,7 +252,7 @@ func (c *composer) checkUse(u localUse) {
 			c.warn("%s waits for %s on %s", u.service.Name, u.target.Name, n.Name)
 			continue
 		case !slices.Contains(c.where[u.target.Name], id):
-			d := config.Problem(u.at, fmt.Sprintf("service %q would run on %s, where %q does not run, but uses %s of that service", u.service.Name, n.Name, u.target.Name, u),
+			d := config.Problem(u.at, fmt.Sprintf("service %q would run on %s, where %q does not run, but %s needs %s on the same node to use %s", u.service.Name, n.Name, u.target.Name, u.service.Name, u.target.Name, u),
 				"Give both services the same number of instances, or "+u.wayOut())
 			d.Detail = fmt.Sprintf("%s is available only on the node of %s.", u, u.target.Name)
 			d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}

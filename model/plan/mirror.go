@@ -63,7 +63,7 @@ func (c *composer) cannotPair(s *config.Service, primary, id string) string {
 	n := c.in.State.Nodes.At(id)
 	pins := c.pinnedNodes(s)
 	if pinsBoth := slices.Contains(pins, primary) && slices.Contains(pins, id); from.Server != n.Server && !pinsBoth {
-		return fmt.Sprintf("the node is a %s and %s is a %s: a crafted disk could attack a manager's kernel, so these nodes share a mirror only if a pin lists both", n.Role(), from.Name, from.Role())
+		return fmt.Sprintf("the node is a %s and %s is a %s: a compromised worker could attack a manager's kernel through the mirrored file system, so a worker and a manager share a mirror only if a pin lists both nodes", n.Role(), from.Name, from.Role())
 	}
 	return differsInArchitecture(n, from)
 }

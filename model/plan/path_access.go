@@ -38,7 +38,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	here, answered := facts[u.Instance.Node]
 	switch {
 	case !answered:
-		return PathProblem{Text: where + " was not checked", Hint: "The node has not answered."}
+		return PathProblem{Text: "the host path " + where + " was not checked for existence and permissions", Hint: "The node has not answered."}
 	case here.Link:
 		return PathProblem{Text: where + " contains a symbolic link", Hint: "Run realpath on that node, and mount the path that it prints.", Fatal: true}
 	}

@@ -72,7 +72,7 @@ func (c *composer) allowsSiblings(s *config.Service, r *state.InstanceSpec) bool
 	case c.in.State.Version < perNodeVersion:
 		why, hint = "not all nodes support per_node yet", upgradeHint
 	case r.Exclusive:
-		why, hint = "the service uses the files of an exclusive service, so only one instance may run", "Use a database server, or remove per_node."
+		why, hint = "the service writes to files that only one instance may use at a time (the files of an exclusive service), so only one instance may run", "Use a database server, or remove per_node."
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
 		why, hint = "the program binds its port itself, and only one process can bind a port", `Pass self.port.NAME to the program unchanged, or set "to" or listen = "fds" in the port block.`
 	default:

@@ -487,7 +487,7 @@ func (l *layout) separation(i int, id string) string {
 	if g := l.bound[u.services[0].Name]; g != nil && !g.single {
 		for _, use := range g.uses {
 			if use.service == u.services[0] && !slices.Contains(l.where[use.target.Name], id) {
-				return fmt.Sprintf("%s does not run on this node, and this service uses %s of that service", use.target.Name, use)
+				return fmt.Sprintf("%s does not run on this node, and %s needs %s on the same node to use %s", use.target.Name, use.service.Name, use.target.Name, use)
 			}
 		}
 	}
@@ -722,7 +722,7 @@ func (c *composer) awaitsState(s *config.Service, id string) bool {
 
 func (in Compose) whyWait(s *config.Service, id string) string {
 	if in.custodian(s) == id {
-		return "the service's data is on that node, and the service does not fail over to a snapshot on another node, or not yet"
+		return "the service's data is on that node, and failover to a snapshot on another node is either turned off or not possible yet"
 	}
 	return "no other node may run the service"
 }

@@ -236,7 +236,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			} else if how != "" {
 				c.Reasons = append(c.Reasons, how)
 			} else if r.Mirrored && c.Reasons[0] == mayNotStay(s, old.Node) {
-				c.Reasons[0] = "it moves with the mirrored disk"
+				c.Reasons[0] = "it moves with the mirrored disk that stores its data"
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
 				c.Reasons = append(c.Reasons, p.describeTimeline(s, *old, r))
@@ -255,7 +255,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		if has[service] {
 			why = "one instance less"
 		} else if i := slices.IndexFunc(p.Added, func(r state.InstanceSpec) bool { return r.DataVolume() == service }); i >= 0 {
-			why = "its data goes to " + p.Added[i].Service
+			why = "its data goes to " + p.Added[i].Service + ", which stores the data itself from now on"
 		}
 		for _, r := range gone[service] {
 			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})

@@ -142,7 +142,7 @@ func (a *allotter) holders(r state.Reservation, within ids.Range) string {
 			who, taken = a.fixed[r.Resource][n]
 		}
 		if !taken {
-			who = "a program that Isonomia does not manage"
+			who = "other programs that Isonomia does not manage"
 		}
 		switch {
 		case slices.Contains(names, who):
@@ -194,9 +194,9 @@ func takeAssigned(c *composer) {
 			}
 			switch by, taken := c.numbers.takenFor(r, r.Number); {
 			case !c.in.rangeOf(r).Contains(r.Number):
-				c.warn("%s does not get its assigned number %d, because the range of the %s %s is %v", holder(r), r.Number, r.Scope, r.Resource, c.in.rangeOf(r))
+				c.warn("%s does not get its assigned number %d from the ids block, because the number is outside the range of the %s %s, %v", holder(r), r.Number, r.Scope, r.Resource, c.in.rangeOf(r))
 			case taken || c.numbers.strangerHas(r, r.Number, slices.Values(c.where[s.Name])):
-				c.warn("%s does not get its assigned number %d, because %s already uses that number", holder(r), r.Number, cmp.Or(by, "another program"))
+				c.warn("%s does not get its assigned number %d from the ids block, because %s already uses that number", holder(r), r.Number, cmp.Or(by, "another program"))
 			default:
 				c.take(r)
 			}

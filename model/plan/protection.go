@@ -77,7 +77,7 @@ func replicaChanges(r *state.InstanceSpec, was, is state.StatePolicy) (reasons [
 		reasons = append(reasons, fmt.Sprintf("replicas = %d", is.Replicas))
 	}
 	if is.Strict && !was.Strict {
-		reasons = append(reasons, "strict: "+WriteNoun(r.CustodyKey())+"s wait whenever there is no replica")
+		reasons = append(reasons, "it becomes strict: "+WriteNoun(r.CustodyKey())+"s wait whenever there is no replica")
 	} else if was.Strict && !is.Strict {
 		reasons = append(reasons, "strict is turned off")
 	}
@@ -92,7 +92,7 @@ func snapshotChanges(was, is state.StatePolicy) (reasons []string) {
 	case !was.Managed:
 		return nil
 	case !is.Managed:
-		return []string{"the service itself no longer has managed data, so only the volumes that it mounts get snapshots"}
+		return []string{"the service itself no longer has managed data (data that Isonomia snapshots and moves), so only the volumes that it mounts get snapshots"}
 	}
 	compare := func(attribute string, from, to any) {
 		if from != to {

@@ -113,7 +113,7 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 func (p *Plan) tellAdoptions(s *state.State) (out []string) {
 	for _, r := range p.Added {
 		if types.Adopt.In(r.Spec.Settings) == "true" && !s.Custody.Has(r.CustodyKey()) {
-			out = append(out, fmt.Sprintf("%s takes over an existing database if %s already has one of the same name; a snapshot of that database is taken first", r.Service, s.NodeName(r.Node)))
+			out = append(out, fmt.Sprintf("%s takes over an existing database and its data if %s already has a database of the same name; Isonomia takes a snapshot of that database first", r.Service, s.NodeName(r.Node)))
 		}
 	}
 	return out
