@@ -91,7 +91,7 @@ func OutOfMemory(most int64) string {
 	if most == 0 {
 		return "killed because the machine was out of memory,"
 	}
-	return fmt.Sprintf("killed because it needs more memory than the %d MiB of its resources,", most>>20)
+	return fmt.Sprintf("killed because it needs more memory than the %d MiB that its memory limit allows,", most>>20)
 }
 
 func lastOutput(lines []string) string {

@@ -107,7 +107,7 @@ func (a *address) status() Status {
 	if len(a.leading) > 0 {
 		s.Leading = a.leading[0].ID
 	} else if to, ok := a.findReceiver(); ok {
-		s.Leading, s.Way, s.Why = to.ID, Relay, "the program has a UDP socket only"
+		s.Leading, s.Way, s.Why = to.ID, Relay, "Isonomia copies the port's traffic in user space, because the program has a UDP socket only"
 	}
 	s.Flows = a.flows()
 	return s

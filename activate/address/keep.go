@@ -104,7 +104,7 @@ func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	}
 	l, ok := t.kernel.link.(interface{ FD() int })
 	if !ok {
-		return k, errors.New("the link of the BPF program has no file descriptor")
+		return k, errors.New("the BPF program that routes connections to services cannot be handed to the new keeper process: its BPF link has no file descriptor")
 	}
 	if k.Map, err = inherit(t.kernel.sockets.FD()); err != nil {
 		return k, err

@@ -223,11 +223,11 @@ func (k *kernel) forget(port uint16) {
 func explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM):
-		return errors.New("no permission to load BPF programs: that requires root, or CAP_BPF and CAP_NET_ADMIN")
+		return errors.New("no permission to load BPF programs, which would pass connections directly to the service: that requires root, or CAP_BPF and CAP_NET_ADMIN")
 	case errors.Is(err, unix.E2BIG):
-		return errors.New("the kernel accepts no more BPF programs for this network namespace")
+		return errors.New("the kernel accepts no more BPF programs for this network namespace, so connections cannot be passed directly to the service")
 	case errors.Is(err, ebpf.ErrNotSupported), errors.Is(err, unix.EINVAL):
-		return fmt.Errorf("the kernel does not support BPF programs for socket lookup, which need Linux 5.9: %w", err)
+		return fmt.Errorf("the kernel does not support BPF programs for socket lookup, which need Linux 5.9, so connections cannot be passed directly to the service: %w", err)
 	}
 	return err
 }
@@ -289,7 +289,7 @@ func (k *kernel) fill(at []netip.AddrPort, lane int, s socket, pids iter.Seq[int
 	}
 	defer unix.Close(fd)
 	if protocol, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PROTOCOL); protocol == unix.IPPROTO_MPTCP {
-		return errors.New("the program listens with multipath TCP")
+		return errors.New("the program listens with multipath TCP, so connections cannot be passed directly to the service")
 	}
 	if err := k.calls.Update(callsKey(at[0].Port()), uint64(0), ebpf.UpdateNoExist); err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
 		return fmt.Errorf("set up the counting of connections in the kernel: %w", err)
@@ -341,7 +341,7 @@ func (k *kernel) close() {
 
 // take duplicates a socket from one of the processes.
 func take(s socket, pids iter.Seq[int]) (fd int, err error) {
-	fd, err = -1, errors.New("none of the instance's processes has the listening socket open")
+	fd, err = -1, errors.New("none of the instance's processes has the listening socket open, so connections cannot be passed directly to the service")
 	for pid := range pids {
 		failed := eachSocket(pid, func(theirs int, inode uint32) bool {
 			if inode != s.inode {

@@ -61,7 +61,7 @@ func MountLink(link, at string, u User) error {
 		err = unix.MoveMount(fd, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	}
 	if err != nil {
-		return &fs.PathError{Op: "mount a link at", Path: at, Err: err}
+		return &fs.PathError{Op: "mount a symbolic link into the service's file system at", Path: at, Err: err}
 	}
 	return nil
 }

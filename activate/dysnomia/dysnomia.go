@@ -371,7 +371,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if w.hasGarbage() {
-		return fmt.Errorf("module %s has not deleted the data of %s: %s still exists", name(in), in.Service, w.garbage())
+		return fmt.Errorf("module %s reported success, but has not deleted the data of %s: the data is still marked for deletion by %s", name(in), in.Service, w.garbage())
 	}
 	if err := statedir.Remove(in.StateDir); err != nil {
 		return err

@@ -79,7 +79,7 @@ func (w *work) checkRestored(ctx context.Context, before, wanted identity) error
 			return err
 		}
 		if now.same(before) {
-			return fmt.Errorf("module %s has restored nothing, although it reported success: the service's data is the same as before the restore", name(w.in))
+			return fmt.Errorf("module %s reported success, but has restored nothing: the service's data is the same as before the restore", name(w.in))
 		}
 	}
 	return durable.WriteFile(record, []byte(result), 0o600)

@@ -95,7 +95,7 @@ func inTheWay(in activate.Instance) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR) && statedir.Place(in.StateDir).IsAway():
 		return nil
 	case err != nil:
-		return fmt.Errorf("target %q: a file or directory is already there: %w", target(in), err)
+		return fmt.Errorf("target %q: a file or directory is already there, where Isonomia needs to create a symbolic link (%w)", target(in), err)
 	case offMirror(to) != offMirror(view(in)):
 		return fmt.Errorf("target %q: a symbolic link to %q is already there", target(in), to)
 	}

@@ -86,7 +86,7 @@ func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (
 	switch {
 	case note == nil || len(note.Starts) == 0:
 	case !final:
-		err = fmt.Errorf("%w: no service that writes to the volume has finished its first start", activate.ErrBusy)
+		err = fmt.Errorf("%w: the volume is still being initialized by the first start of a service; try again when that service is ready", activate.ErrBusy)
 	default:
 		if _, err = m.Source(in, final); err == nil {
 			note.Package = "" // it may be gone; Start fills the volume again

@@ -265,7 +265,7 @@ func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 		// This check runs without a view: the view must not show the owner a directory that it cannot read anyway.
 		ask := runner.Command{Program: "ls", Args: []string{"--", fresh.view.Lent[other] + "/pack"}, User: w.owner.User()}
 		if err := runner.Run(ctx, ask); err != nil {
-			return fmt.Errorf("the repository borrows objects from another repository (objects/info/alternates), which its owner cannot read: %w", err)
+			return fmt.Errorf("the user who owns the Git repository cannot read another repository that is listed in objects/info/alternates: %w", err)
 		}
 	}
 	if err := fresh.run(ctx, "repack", "-a", "-d", "--quiet"); err != nil {
@@ -444,7 +444,7 @@ func readSmall(root *os.Root, path string, max int64) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(f, max+1))
 	if err == nil && int64(len(b)) > max {
-		err = fmt.Errorf("read %q: the file has more than %d bytes", path, max)
+		err = fmt.Errorf("file %q of the Git repository is larger than the limit of %d bytes", path, max)
 	}
 	return b, err
 }

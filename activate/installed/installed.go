@@ -68,7 +68,7 @@ func (m *Module) ours(in activate.Instance) (there bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("target %s: a file or directory is already there: %w", path, err)
+		return false, fmt.Errorf("target %s: a file or directory is already there, where Isonomia needs to create a symbolic link (%w)", path, err)
 	case filepath.Dir(to) != filepath.Dir(in.Package) && in.Package != "":
 		return false, fmt.Errorf("target %s: a symbolic link to %q is already there", path, to)
 	}

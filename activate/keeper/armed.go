@@ -15,7 +15,7 @@ const HeadStart = address.HeadStart
 // arm stores spec as an armed start. An existing start with the same id stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {
 	if spec.Leased {
-		return Status{}, fmt.Errorf("%w: %q needs a lease, so it cannot be started on demand by the keeper process", ErrBadRequest, spec.ID)
+		return Status{}, fmt.Errorf("%w: the keeper process cannot start %q on demand, because that service needs a lease (the cluster's time-limited permission to run on this node)", ErrBadRequest, spec.ID)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -25,7 +25,7 @@ func (k *keeper) arm(spec Spec) (Status, error) {
 		case k.closing:
 			return Status{}, ErrClosing
 		case len(k.instances)+len(k.starting)+len(k.armed) >= maxInstances:
-			return Status{}, fmt.Errorf("%w: %d", ErrFull, maxInstances)
+			return Status{}, fmt.Errorf("%w: the keeper process on this node has reached its limit of %d instances, including exited ones", ErrFull, maxInstances)
 		}
 		spec.Woken = true
 		k.armed[spec.ID] = spec
@@ -57,7 +57,7 @@ func (b behind) Wake(id string) bool {
 	}
 	b.k.minders.Go(func() {
 		if _, err := b.k.start(spec); err != nil {
-			b.k.log.Warn("starting a service on demand failed", "id", id, "error", err)
+			b.k.log.Warn("cannot start a service on demand", "id", id, "error", err)
 			b.k.disarm(id) // the agent tries again, and says why it fails
 		}
 	})

@@ -91,7 +91,7 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 		return Status{}, err
 	}
 	if r.Status == nil {
-		return Status{}, fmt.Errorf("start %q: the reply of the keeper process has no status of the started process", s.ID)
+		return Status{}, fmt.Errorf("start %q: the keeper process sent an incomplete reply, which does not say whether the service has started", s.ID)
 	}
 	return *r.Status, nil
 }

@@ -142,7 +142,7 @@ func (k *keeper) removeContainer(in *instance) {
 	k.ranges.Release(in.spec.IDBase)
 	group, _ := in.group.Dirs()
 	if err := (oci.Bundle{Cgroup: group}).Remove(); err != nil {
-		k.log.Warn("removing the bundle of a container failed", "id", in.spec.ID, "error", err)
+		k.log.Warn("cannot clean up after a container that has exited", "id", in.spec.ID, "error", err)
 	}
 }
 

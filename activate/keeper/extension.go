@@ -57,7 +57,7 @@ func (k *keeper) freeze(in *instance, late bool) bool {
 		return in.frozen
 	}
 	err := in.family.still(true)
-	k.log.Warn("the node's lease expired while the machine or the keeper process was paused: freezing the processes of an exclusive service", "start", in.spec.ID, "error", err)
+	k.log.Warn("freezing the processes of an exclusive service, because the node's lease (its permission to run the service) expired while the machine or the keeper process was paused", "start", in.spec.ID, "error", err)
 	in.frozen = true
 	return err == nil
 }
@@ -70,6 +70,6 @@ func (k *keeper) thaw(in *instance) {
 		return
 	}
 	if in.frozen = false; in.thaw == nil {
-		k.log.Info("the node's lease is renewed, so the node may run the service again: resuming the service's frozen processes", "start", in.spec.ID, "error", in.family.still(false))
+		k.log.Info("resuming the frozen processes of a service, because the node's lease (its permission to run the service) has been renewed", "start", in.spec.ID, "error", in.family.still(false))
 	}
 }

@@ -45,7 +45,7 @@ func (k *keeper) publish(s Spec) {
 
 func (k *keeper) openEntries() {
 	if err := k.gateways.listen(handoff.Dir(k.home.dir), k.dialEntry); err != nil {
-		k.log.Warn("the proxy cannot reach individual instances, or the undeclared ports of containers", "error", err)
+		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
 }
 

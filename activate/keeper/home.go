@@ -26,7 +26,7 @@ type home struct {
 	mark string // 16 hex digits that no other DIR on this machine has
 }
 
-var errLocked = errors.New("another keeper process holds the lock, and already supervises this node's services")
+var errLocked = errors.New("another keeper process is already running in this data directory")
 
 // openHome takes the lock. It fails with errLocked if another keeper has it.
 func openHome(dir string) (*home, error) {

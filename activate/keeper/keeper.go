@@ -102,7 +102,7 @@ func (k *keeper) reserve(spec Spec) (*instance, *logFile, error) {
 	case k.closing:
 		return nil, nil, ErrClosing
 	case len(k.instances)+len(k.starting)+len(k.armed) >= maxInstances && k.armed[spec.ID].ID == "":
-		return nil, nil, fmt.Errorf("%w: %d", ErrFull, maxInstances)
+		return nil, nil, fmt.Errorf("%w: the keeper process on this node has reached its limit of %d instances, including exited ones", ErrFull, maxInstances)
 	}
 	if !k.lease.allows(spec) {
 		return nil, nil, ErrNoLease

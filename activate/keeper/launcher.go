@@ -75,7 +75,7 @@ func (k *keeper) launchBeforeUpgrade() {
 		return
 	}
 	if _, err := k.ensureLauncher(); err != nil {
-		k.log.Warn("starting the launcher of containers failed", "error", err)
+		k.log.Warn("cannot start the helper process that launches containers", "error", err)
 	}
 }
 

@@ -23,7 +23,7 @@ const maxLease = time.Hour
 
 func (l Lease) check(now time.Duration) error {
 	if l.Until <= 0 || l.Kill < 0 || l.Term < l.Kill || l.Until > now+maxLease {
-		return fmt.Errorf("%w: invalid lease: it expires at %v, with SIGTERM %v and SIGKILL %v before that, and the clock reads %v", ErrBadRequest, l.Until, l.Term, l.Kill, now)
+		return fmt.Errorf("%w: invalid lease (the node's time-limited permission to run services), whose times are out of range or in the wrong order: expiry at uptime %v, SIGTERM %v before expiry, SIGKILL %v before expiry, current uptime %v", ErrBadRequest, l.Until, l.Term, l.Kill, now)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (k *keeper) unlease(in *instance, grace time.Duration) {
 	in.bounded = true
 	in.mu.Unlock()
 	if state == Running {
-		k.log.Warn("the lease is over: stopping an exclusive service, because the node may no longer run it", "start", in.spec.ID, "kill_after", grace)
+		k.log.Warn("stopping an exclusive service, because the lease is over (the node's time-limited permission to run the service was not renewed)", "start", in.spec.ID, "kill_after", grace)
 	}
 	if state == Running || state == Stopping {
 		_ = in.pause(0) // if that fails, it is killed after the grace time

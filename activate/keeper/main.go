@@ -49,7 +49,7 @@ const (
 func run(dir string, how confinement) error {
 	left, err := readWill()
 	if err != nil {
-		return fmt.Errorf("take over from the previous keeper process: %w", err)
+		return fmt.Errorf("cannot take over from the previous keeper process: %w", err)
 	}
 	// The keeper lives for years beside the agent and has little to do: trade CPU for memory.
 	debug.SetGCPercent(50)
@@ -309,6 +309,6 @@ func (k *keeper) saveTraffic() {
 		return
 	}
 	if err := k.addresses.SaveTraffic(trafficFile(k.home.dir)); err != nil {
-		k.log.Warn("saving the traffic counts failed", "error", err)
+		k.log.Warn("cannot save the traffic statistics of the services' ports", "error", err)
 	}
 }

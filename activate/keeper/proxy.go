@@ -145,7 +145,7 @@ func (p *proxy) awaitClient() {
 	}
 	watch, err := watchSockets(p.sockets)
 	if err != nil {
-		p.log.Warn("starting the proxy without waiting for a client failed", "error", err)
+		p.log.Warn("cannot watch the proxy's ports for a first connection, so the proxy process is started without waiting for a client", "error", err)
 	}
 	p.watch = watch
 	time.AfterFunc(time.Until(p.notBefore), func() {
@@ -194,7 +194,7 @@ func (p *proxy) fork(channel *os.File, controlName string) (int, <-chan syscall.
 	defer null.Close()
 	orNull := func(f *os.File, err error) *os.File {
 		if err != nil {
-			p.log.Warn("preparing the proxy failed", "error", err)
+			p.log.Warn("cannot open the log file or the control socket of the proxy process; starting the proxy anyway", "error", err)
 			return null
 		}
 		return f

@@ -324,7 +324,7 @@ func readWill() (*will, error) {
 		return nil, err
 	}
 	if w.Version > willVersion {
-		return nil, fmt.Errorf("the handover record of the previous keeper process has the unsupported version %d", w.Version)
+		return nil, fmt.Errorf("the list of running services was handed over in format version %d, which is too new for this isonomia binary", w.Version)
 	}
 	w.Proxy.closeOnExec()
 	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket, w.Launcher.Input)
@@ -360,11 +360,11 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	defer f.Close()
 	l, err := net.FileListener(f)
 	if err != nil {
-		return nil, "", fmt.Errorf("cannot take over the socket: %w", err)
+		return nil, "", fmt.Errorf("cannot take over the control socket of the previous keeper process: %w", err)
 	}
 	socket, ok := l.(*net.UnixListener)
 	if !ok {
-		return nil, "", errors.New("cannot take over the socket: the inherited socket is not the expected one")
+		return nil, "", errors.New("cannot take over the control socket of the previous keeper process: the inherited socket is not a Unix socket")
 	}
 	k.launcher.inherit(w.Launcher)
 	k.lease.extend(w.Extended)
@@ -389,7 +389,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 		k.armed[spec.ID] = spec
 	}
 	if err := k.addresses.Adopt(w.Addresses); err != nil {
-		k.log.Error("taking over addresses from the previous keeper process failed", "error", err)
+		k.log.Error("cannot take over the services' listening sockets from the previous keeper process", "error", err)
 	}
 	k.log.Info("took over the running services from the previous keeper process", "starts", len(w.Starts), "addresses", len(w.Addresses.Addresses))
 	return socket, w.Boot, nil

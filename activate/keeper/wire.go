@@ -285,7 +285,7 @@ type Exit struct {
 
 func (e Exit) String() string {
 	if e.Unleased {
-		return fmt.Sprintf("ended for lack of a lease after %s", activate.ShortDuration(e.After))
+		return fmt.Sprintf("ended for lack of a lease after %s (the node's time-limited permission to run the service was not renewed)", activate.ShortDuration(e.After))
 	}
 	return activate.Exit{Code: e.Code, Signal: int(e.Signal), After: e.After, OutOfMemory: e.OutOfMemory, Memory: e.Memory, Largest: e.Largest}.String()
 }
@@ -472,7 +472,7 @@ func parseRequest(body []byte) (request, error) {
 			return request{}, err
 		}
 	default:
-		return request{}, fmt.Errorf("%w: %.40q", ErrUnknownOp, r.Op)
+		return request{}, fmt.Errorf("%w: %.40q (the keeper process is probably from an older Isonomia release than the agent)", ErrUnknownOp, r.Op)
 	}
 	r.Lines = min(r.Lines, maxTailLines)
 	return r, nil
@@ -490,7 +490,7 @@ func (s *Spec) check() error {
 		return bad("the program's path is not absolute")
 	}
 	if !filepath.IsAbs(s.Dir) || !filepath.IsAbs(s.LogDir) || s.Notify != "" && !filepath.IsAbs(s.Notify) {
-		return bad("a path is not absolute")
+		return bad("the working directory, the log directory or the notify socket is not an absolute path")
 	}
 	if s.LogName == "" || len(s.LogName) > 200 || s.LogName[0] == '.' || strings.ContainsAny(s.LogName, "/\n") {
 		return bad("log name %.40q", s.LogName)

@@ -238,7 +238,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 		_, err := c.ask(ctx, c.is.dropped(c.name+old))
 		return "", err
 	}
-	return "", fmt.Errorf("phase %q is not known", j.Phase)
+	return "", fmt.Errorf("cannot resume an interrupted operation on the database: this Isonomia release does not know the recorded step %q", j.Phase)
 }
 
 // settle creates the definitions for tables that have moved into the component's database.

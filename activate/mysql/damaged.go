@@ -51,7 +51,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 	}
 	ends, err := c.damagedSuffixes()
 	for _, end := range ends {
-		names = append(names, fmt.Sprintf("database %q with the files in %s", c.name+end, c.remains(end)))
+		names = append(names, fmt.Sprintf("database %q (whose files are in %s)", c.name+end, c.remains(end)))
 	}
 	return names, err
 }

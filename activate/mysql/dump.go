@@ -50,7 +50,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	}
 	live, err := m.IsActive(in)
 	if err != nil || !c.whole() || final && live {
-		return nil, errors.Join(err, errors.New("the database is missing or incomplete, or its service has not been stopped"))
+		return nil, errors.Join(err, errors.New("cannot take the snapshot: either the database is missing or incomplete, or this snapshot requires a stopped service and the service is still running"))
 	}
 	at, facts, err := c.saveRows(ctx, large)
 	if err != nil {

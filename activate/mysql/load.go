@@ -155,7 +155,7 @@ func (c *component) omitViews(p activate.Payload, loaded []view) error {
 		}
 		what := fmt.Sprintf("view %q, which needs %v", v.Name, v.outside())
 		if p.Omit == nil {
-			return fmt.Errorf("create %s: create the missing objects on this server first, or drop the view", what)
+			return fmt.Errorf("cannot restore %s: the view refers to objects in another database that are missing on this server; create those objects first, or drop the view", what)
 		}
 		p.Omit(what)
 	}

@@ -28,7 +28,7 @@ func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
 		return nil, err
 	}
 	if there[0].Text(0) == "VIEW" { // the administrator is about to write to it
-		return nil, fmt.Errorf("%s is a view, but must be the table that records the applied migrations: drop it, or restore a snapshot", d.table())
+		return nil, fmt.Errorf("%s is a view, but must be the table in which Isonomia records migrations: drop the view, or restore a snapshot", d.table())
 	}
 	reader, drop, err := d.reader(ctx, d.name) // a live service can still put a view there
 	if err != nil {

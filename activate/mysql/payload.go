@@ -202,7 +202,7 @@ func (d *definitions) verify(loaded *moment) error {
 		}
 	}
 	if len(changed) > 0 {
-		return fmt.Errorf("the server changed the definition of %.500s when it was loaded, so the restored table would differ from the snapshot", strings.Join(changed, ", "))
+		return fmt.Errorf("the restored database does not match the snapshot: the database server changed the definition of %.500s during the restore", strings.Join(changed, ", "))
 	}
 	return nil
 }

@@ -51,11 +51,11 @@ func serveScratch(ctx context.Context, in activate.Instance, version, dir string
 	}
 	// A snapshot matters most when its server is gone. Then the defaults must do, and a failure proves nothing.
 	if version == "" {
-		return fmt.Errorf("%w: query the database server's version: %w", activate.ErrUntried, silent)
+		return fmt.Errorf("%w: a test restore needs to know the database server's version, and the query for the version failed: %w", activate.ErrUntried, silent)
 	}
 	err := blueprint{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
 	if err != nil && !errors.Is(err, activate.ErrUntried) {
-		return fmt.Errorf("%w with the settings of the real server (%w); with the defaults: %w", activate.ErrUntried, silent, err)
+		return fmt.Errorf("%w the restore with the settings of the service's own database server (%w); a test restore with default settings failed, but the snapshot may still be intact: %w", activate.ErrUntried, silent, err)
 	}
 	return err
 }

@@ -87,7 +87,7 @@ func (q *session) tables(names []string) []table {
 	for i := range all {
 		t := &all[i]
 		if len(t.declared) == 0 {
-			q.fail(&busyError{t.name, fmt.Sprintf("the server does not list the columns of table %q", t.name)})
+			q.fail(&busyError{t.name, fmt.Sprintf("table %q is probably being changed, because the server lists no columns for it", t.name)})
 		}
 		if t.versioned && !t.period {
 			t.add("row_start", "timestamp")

@@ -58,7 +58,7 @@ func dump(ctx context.Context, s server, name, dir string, large activate.FileSi
 			}
 		}
 	}
-	return p, fmt.Errorf("%w %d times: %w", activate.ErrBusy, maxAttempts, err)
+	return p, fmt.Errorf("%w (all %d attempts failed): %w", activate.ErrBusy, maxAttempts, err)
 }
 
 // reading is what the workers found.
@@ -185,7 +185,7 @@ func (a *attempt) work(ctx context.Context, fail func(error), t *transaction, r 
 func (a *attempt) payload(r reading) (activate.Payload, error) {
 	// There may be more: rows that belong to an extension.
 	if want, _ := strconv.ParseInt(r.facts["rows"], 10, 64); r.data.rows < want {
-		return activate.Payload{}, fmt.Errorf("the dump has %d rows, but the database has %d", r.data.rows, want)
+		return activate.Payload{}, fmt.Errorf("the dump is incomplete: it has %d rows, but the database has %d", r.data.rows, want)
 	}
 	r.objects.setFacts(r.facts, a.versions())
 	err := errors.Join(a.checkSyntax(filepath.Join(a.dir, beforeFile)), a.checkSyntax(filepath.Join(a.dir, afterFile)),

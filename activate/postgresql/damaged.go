@@ -23,7 +23,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 		return err
 	}
 	if !c.has(stopped) {
-		return fmt.Errorf("database %q does not exist, or its service has not been stopped", c.name)
+		return fmt.Errorf("cannot record whether database %q is damaged: either the database does not exist, or its service is still running and must be stopped first", c.name)
 	}
 	statements := ""
 	for end, d := range c.there { // replaced states lie on the same disk

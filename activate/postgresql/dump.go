@@ -51,7 +51,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 	}
 	name := c.state()
 	if name == "" || final && c.has("") {
-		return activate.Payload{}, fmt.Errorf("dump database %q: the database does not exist, or its service has not been stopped", c.name)
+		return activate.Payload{}, fmt.Errorf("dump database %q: either the database does not exist, or this snapshot requires a stopped service and the service is still running", c.name)
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
@@ -202,7 +202,7 @@ func (s *sectionWriter) pass(n int) error {
 func (s *sectionWriter) end(section string) error {
 	at := bytes.LastIndex(s.held, []byte(complete))
 	if at < max(0, len(s.held)-maxTrailer) {
-		return fmt.Errorf("the dump of pg_dump's section %s is not complete: its last line is missing", section)
+		return fmt.Errorf("the output of pg_dump for section %q is not complete: its last line is missing", section)
 	}
 	return s.pass(at + len(complete))
 }

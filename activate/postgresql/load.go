@@ -86,7 +86,7 @@ var notInstalled = regexp.MustCompile(`ERROR: +(invalid (LC_\w+ )?locale name|co
 // blameServer marks the error of a load that says nothing about its payload.
 func blameServer(err error) error {
 	if failed, ok := errors.AsType[*runner.Error](err); ok && notInstalled.MatchString(failed.Stderr) {
-		return activate.Untried(fmt.Errorf("%w; install the missing locale, extension or file on the server's machine, as on the machine where the dump was made", err))
+		return activate.Untried(fmt.Errorf("this PostgreSQL server lacks something that the dump needs: %w; install the missing locale, extension or file on the server's machine, as on the machine where the dump was made", err))
 	}
 	return err
 }
@@ -241,7 +241,7 @@ func describe(p activate.Payload) (*description, error) {
 // check refuses what no server has written: psql would cut a line at a zero byte, and the server a long name.
 func (d *description) check() error {
 	if strings.Contains(fmt.Sprint(*d), "\x00") {
-		return errors.New("the description of the database has a zero byte, so the snapshot is damaged")
+		return errors.New("the snapshot is damaged: its record of the database's properties and roles contains a zero byte")
 	}
 	for _, r := range d.Roles {
 		if len(r.Name) > maxRoleName {

@@ -21,7 +21,7 @@ func (d *description) setLocale(in activate.Instance, major int) error {
 	case !types.IsLanguageTag(locale):
 		d.Encoding, d.Provider, d.Collate, d.CType, d.Locale, d.Rules = "", "c", locale, locale, "", ""
 	case major < providersSince:
-		return activate.Untried(fmt.Errorf("%s = %q needs PostgreSQL %d, and the server has version %d: specify a locale that is installed on the machine, such as \"de_DE.UTF-8\"", types.Locale, locale, providersSince, major))
+		return activate.Untried(fmt.Errorf("%s = %q is an ICU locale, which needs PostgreSQL %d or newer, but the server has version %d: specify a locale that is installed on the machine, such as \"de_DE.UTF-8\"", types.Locale, locale, providersSince, major))
 	default:
 		d.Encoding, d.Provider, d.Collate, d.CType, d.Locale, d.Rules = "UTF8", "i", "", "", locale, ""
 	}
@@ -60,7 +60,7 @@ func (c component) chooseLocale(ctx context.Context, in activate.Instance, p act
 		return activate.Untried(fmt.Errorf("the PostgreSQL server does not support the dump's locale %.80q: install that locale, or specify another in the service's setting %s (%s)", recorded, types.Locale, failed.Stderr))
 	}
 	if p.Omit != nil {
-		p.Omit(fmt.Sprintf("its locale %.80q, which the server lacks", recorded))
+		p.Omit(fmt.Sprintf("the database's original locale %.80q, which is not installed on the server", recorded))
 	}
 	return d.setLocale(in, major)
 }

@@ -43,7 +43,7 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 		if failed, ok := errors.AsType[*runner.Error](err); !ok || !strings.Contains(failed.Stderr, "unsupported version") {
 			break
 		}
-		err = activate.Untried(fmt.Errorf("%w; install the PostgreSQL version that wrote the dump, or import the dump as plain SQL", err))
+		err = activate.Untried(fmt.Errorf("the dump's format is too new for this node: %w; install the PostgreSQL version that wrote the dump, or import the dump as plain SQL", err))
 	}
 	if err != nil {
 		remove()

@@ -97,7 +97,7 @@ func (d dumper) checkSyntax(path string) error {
 		for since, syntax := range newSyntax {
 			if d.major < since && syntax.Match(e.bare) {
 				name, _, _ := strings.Cut(strings.TrimPrefix(string(e.text), "-- Name: "), "; Type: ")
-				tooNew = fmt.Errorf("the server cannot load %s %q as pg_dump %d writes it: %w", strings.ToLower(e.kind), name, d.client, d.lacking())
+				tooNew = fmt.Errorf("the snapshot could not be restored later, because %s %q is dumped by pg_dump %d in a syntax that is too new for the server; %w", strings.ToLower(e.kind), name, d.client, d.lacking())
 			}
 		}
 	})

@@ -113,7 +113,7 @@ func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version
 	}
 	err = dbserver.Serve(ctx, postgres, ready, func(ctx context.Context) error { return use(ctx, settings) })
 	if err != nil && like.bin == "" {
-		return fmt.Errorf("%w with the settings of the real server, which does not answer: %w", activate.ErrUntried, err)
+		return fmt.Errorf("%w the restore with the settings of the service's own PostgreSQL server, which does not answer; a test restore with default settings failed, but the snapshot may still be intact: %w", activate.ErrUntried, err)
 	}
 	return err
 }

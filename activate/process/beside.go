@@ -199,7 +199,7 @@ func credentialOf(proc string) (*syscall.Credential, error) {
 		}
 	}
 	if len(ids["Uid"]) < 2 || len(ids["Gid"]) < 2 {
-		return nil, errors.New("the user of the service is unknown, so no command can be run as that user")
+		return nil, errors.New("cannot determine which user the service runs as: /proc shows no user and group ids for its process")
 	}
 	return &syscall.Credential{Uid: ids["Uid"][1], Gid: ids["Gid"][1], Groups: ids["Groups"]}, nil
 }

@@ -250,5 +250,5 @@ func suggestContainer(in activate.Instance, output []string) string {
 			return `the image seems to need root or several users, or to run as process 1: add isolation = "container" to the service`
 		}
 	}
-	return `if the image runs under Docker, add isolation = "container" to the service`
+	return `if the same image works with Docker, it may need a full container: add isolation = "container" to the service`
 }

@@ -298,7 +298,7 @@ func give(dir string, user *keeper.User) error {
 func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 	for name, says := range s.Launch.OwnPorts() {
 		if s.Ports[name] == 0 {
-			return nil, fmt.Errorf("port %q has no number", name)
+			return nil, fmt.Errorf("no port number on this node has been assigned to the service's port %q", name)
 		}
 		// Where nodes are told apart by a loopback address, another service may have the number at one of them.
 		list = append(list, keeper.Own{Says: says, Gets: s.Ports[name], Inside: !strings.HasPrefix(s.Host, "127.") || s.Reserved == nil || !s.Reserved(says)})

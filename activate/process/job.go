@@ -146,7 +146,7 @@ func (j *Job) await(ctx context.Context, in activate.Instance, st keeper.Status)
 func (j *Job) late(ctx context.Context, in activate.Instance, id string) error {
 	output, err := j.programs.keeper.Tail(ctx, id, outputLines)
 	if err != nil {
-		j.programs.log.Warn("read last output", "service", in.Service, "error", err)
+		j.programs.log.Warn("cannot read the last output of a job that timed out", "service", in.Service, "error", err)
 	}
 	if _, err := j.programs.kill(ctx, id, in.Spec); err != nil {
 		return err

@@ -57,7 +57,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	}
 	defer lockVolumes(in)()
 	if err := refuseFirstStart(in); err != nil {
-		return out, fmt.Errorf("%s must have started at least once before: %w", in.Service, err)
+		return out, fmt.Errorf("%s must have started at least once before a one-off command can run, because the first start initializes the service's volumes: %w", in.Service, err)
 	}
 	if err := makeDirs(in, spec.User); err != nil {
 		return out, err

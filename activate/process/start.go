@@ -299,7 +299,7 @@ func (m *Module) late(ctx context.Context, in activate.Instance, ready *readines
 		return err
 	}
 	if tailErr != nil {
-		m.log.Warn("read last output", "service", in.Service, "error", tailErr)
+		m.log.Warn("cannot read the last output of a service that did not become ready", "service", in.Service, "error", tailErr)
 	}
 	return &activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: last, Output: output}
 }

@@ -21,7 +21,7 @@ type LackError struct {
 }
 
 func (e *LackError) Error() string {
-	return fmt.Sprintf("it requires %s: %s", e.Requirement, e.Why)
+	return fmt.Sprintf("the service requires %s: %s", e.Requirement, e.Why)
 }
 
 // askWithin is how long a program may take to tell its version.

@@ -66,7 +66,7 @@ func check(r io.Reader, size int64) (uint64, error) {
 	case last != endOfDataset:
 		return 0, errors.New("the file does not end with the RDB end marker")
 	case want == 0:
-		return 0, errors.New("the RDB file has no checksum, so it cannot be checked for damage; enable rdbchecksum")
+		return 0, errors.New("the RDB file cannot be verified, because it has no checksum: write the file with the Redis setting rdbchecksum yes")
 	case want != crc:
 		return 0, fmt.Errorf("the RDB file's checksum is %016x, but should be %016x", crc, want)
 	}

@@ -137,7 +137,7 @@ func (d Directory) Source(in activate.Instance, final bool) (string, error) {
 		return "", err
 	}
 	if dir == "" || final && live {
-		return "", errors.New("the service's data is missing, or the service is not stopped")
+		return "", errors.New("cannot take the snapshot: either the service's data is missing, or this snapshot requires a stopped service and the service is still running")
 	}
 	return dir, nil
 }

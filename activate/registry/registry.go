@@ -115,10 +115,10 @@ func (l *Registry) Deactivate(in activate.Instance) error {
 // Deletable returns a *activate.NotGarbageError unless the component is marked as garbage.
 func (l *Registry) Deletable(in activate.Instance) error {
 	if _, err := os.Lstat(l.active(in)); err == nil {
-		return &activate.NotGarbageError{Service: in.Service, Reason: "it is active"}
+		return &activate.NotGarbageError{Service: in.Service, Reason: "the service is still active"}
 	}
 	if _, err := os.Lstat(l.garbage(in)); errors.Is(err, fs.ErrNotExist) {
-		return &activate.NotGarbageError{Service: in.Service, Reason: "the data is not marked as garbage, so it may still be in use"}
+		return &activate.NotGarbageError{Service: in.Service, Reason: "Isonomia has no record that the data is unused and may be deleted"}
 	} else if err != nil {
 		return err
 	}

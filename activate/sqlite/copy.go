@@ -79,7 +79,7 @@ func backup(ctx context.Context, from, to string) (map[string]string, error) {
 func (s *source) facts(ctx context.Context) (map[string]string, error) {
 	facts, err := examine(ctx, s.to, immutable)
 	if err == nil && facts["size"] != s.size {
-		err = fmt.Errorf("the copy of the SQLite database has %s, but the original has %s", facts["size"], s.size)
+		err = fmt.Errorf("the snapshot's copy of the SQLite database has the wrong size: %s bytes each, but the original has %s bytes each", facts["size"], s.size)
 	}
 	return facts, err
 }

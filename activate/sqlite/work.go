@@ -60,7 +60,7 @@ func work(args []string) (err error) {
 	case "examine":
 		facts, err = examine(ctx, args[1], args[2])
 	default:
-		err = fmt.Errorf("this release does not know the SQLite operation %q", args[0])
+		err = fmt.Errorf("internal error: the installed isonomia binary does not support the requested SQLite operation %q", args[0])
 	}
 	if err != nil {
 		return err

@@ -129,7 +129,7 @@ func judgeOutput(output *os.File, launchErr error) error {
 	if launchErr == nil && strings.HasSuffix(said, trialAnswer) {
 		return nil
 	}
-	err = cmp.Or(launchErr, err, errors.New("the test container's program has failed"))
+	err = cmp.Or(launchErr, err, errors.New("a test container was started, but the program in it failed"))
 	if said == "" || errors.As(err, new(runtimeError)) {
 		return err
 	}
