@@ -88,7 +88,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	wait, ever := takeOverAfter(policy)
 	switch {
 	case !member || !n.Down:
-		return cmd, 0, "the service's node is up"
+		return cmd, 0, "a failover needs a node that is marked down, and the service's node is up"
 	case c.Node == "" && s.Copies(key).Reaches(c.Snapshot):
 		return cmd, 0, "the service's data is already moving"
 	case state.IsMirror(c.Carrier):

@@ -86,7 +86,7 @@ func (p *Plan) stopRule(old *state.Update, r state.InstanceSpec) {
 	}
 	var reasons []string
 	if !slices.Equal(old.Lock, u.Lock) || !slices.Equal(old.Unlock, u.Unlock) || old.LockFor != u.LockFor {
-		reasons = append(reasons, "its update lock changed (the commands that run before and after a deployment)")
+		reasons = append(reasons, "its lock settings (for the commands that can delay an update) changed")
 	}
 	if old.Drain != u.Drain {
 		reasons = append(reasons, "its drain time (for open connections to finish) changed")

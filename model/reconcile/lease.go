@@ -74,7 +74,7 @@ func CanLease(s *state.State, node string, epoch uint64) string {
 	case n.Down:
 		return "the node is marked down"
 	case n.Epoch != epoch:
-		return fmt.Sprintf("the request is out of date, because the node is now in epoch %d", n.Epoch)
+		return fmt.Sprintf("the request is out of date, because the node went offline or came back online in the meantime (epoch %d)", n.Epoch)
 	}
 	return ""
 }

@@ -121,7 +121,7 @@ func TestWhyNoTakeOver(t *testing.T) {
 		at     time.Time
 		want   string
 	}{
-		{scheduled, func(*modeltest.Cluster) {}, now, "the service's node is up"},
+		{scheduled, func(*modeltest.Cluster) {}, now, "a failover needs a node that is marked down, and the service's node is up"},
 		{scheduled, func(c *modeltest.Cluster) { c.Down("n1") }, now, "whether the node comes back"},
 		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, ""},
 		{scheduled + `take_over = "never"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, `take_over = "never"`},

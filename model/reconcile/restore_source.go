@@ -133,7 +133,7 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start the service's node again, because only that node has the data."}
 	}
 	if err == nil && !snap.Kind().ServesTakeOver() && !s.IsLost(r.CustodyKey()) {
-		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
+		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is of the kind %q, which a take-over does not use automatically", r.Service, snap.Generation, snap.Kind()),
 			Hint: "To continue from that snapshot anyway: " + restoreCommand(snap) + " --take-over"}
 	}
 	return snap, err

@@ -100,7 +100,7 @@ func (a Asked) Gains() string {
 			verb = "may read "
 		}
 		if slices.Contains(a.Owners, m.From) {
-			m.From += " with the machine's user ids"
+			m.From += " as any user of the machine (including root)"
 		}
 		parts = append(parts, verb+m.From)
 	}

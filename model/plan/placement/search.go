@@ -22,14 +22,14 @@ func (s *Solver) optimize(items []int) {
 	x := newSearch(s, items)
 	x.objective, x.moveCost = cmp.Or(s.p.Minimize, MinLoad), s.p.MoveCost
 	x.run()
-	what := map[Objective]string{MinLoad: "the spread", MinCost: "the cost", MinLinks: "the number of links between nodes (dependencies that cross from one node to another)"}[x.objective]
+	what := map[Objective]string{MinLoad: "the load score (lower means that instances are spread more evenly)", MinCost: "the cost", MinLinks: "the number of links between nodes"}[x.objective]
 	switch value := s.optimum(x.objective, x.best.value); {
 	case !x.cutOff:
-		s.notes = append(s.notes, fmt.Sprintf("%s is optimal: %s", what, value))
+		s.notes = append(s.notes, fmt.Sprintf("no action is needed: in the chosen placement, %s is optimal: %s", what, value))
 	case x.best.unplaced == 0 && x.best.value <= x.bound:
-		s.notes = append(s.notes, fmt.Sprintf("%s is optimal: %s, which is the lower bound", what, value))
+		s.notes = append(s.notes, fmt.Sprintf("no action is needed: in the chosen placement, %s is optimal: %s, the lowest possible value", what, value))
 	default:
-		s.notes = append(s.notes, fmt.Sprintf("%s is %s, and the lower bound is %s: the search for a better placement stopped after %d tries", what, value, s.optimum(x.objective, x.bound), x.limit))
+		s.notes = append(s.notes, fmt.Sprintf("a better placement may exist, because the search stopped after %d tries: %s is %s, and in theory the lower bound is %s", x.limit, what, value, s.optimum(x.objective, x.bound)))
 	}
 }
 
@@ -665,7 +665,7 @@ func (x *search) install(before [][]int) {
 		}
 		for _, n := range x.stays[i] {
 			if !slices.Contains(x.found[k], n) {
-				s.moved[i] = cmp.Or(s.Obstacle(i, n), "another placement is better for the system as a whole")
+				s.moved[i] = cmp.Or(s.Obstacle(i, n), "moving this service gives a better overall placement of the services")
 			}
 		}
 	}

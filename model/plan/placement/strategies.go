@@ -161,7 +161,7 @@ func (s *Solver) cover(items []int) {
 			if s.missing(i) == 0 || !s.allowed(i, best) || !s.fits(i, best) {
 				continue
 			}
-			s.explain(i, best, fmt.Sprintf("this node costs %s and could run %d of the instances that had no node yet", s.cost(price), could), func(int) string {
+			s.explain(i, best, fmt.Sprintf("this node has the lowest cost per instance: its cost is %s, and it can run %d of the instances that were not placed yet", s.cost(price), could), func(int) string {
 				return s.name(best) + " costs less for each instance that it can run, or comes first in the list of nodes"
 			})
 			s.put(i, best)
