@@ -120,7 +120,7 @@ type FactsError struct {
 const maxDifferences = 5
 
 func (e *FactsError) Error() string {
-	s := "the service's data differs from the data that was dumped (the value found is listed first, then the value expected): " + strings.Join(e.Differences, "; ")
+	s := "the service's data differs from the data that was dumped: " + strings.Join(e.Differences, "; ")
 	if e.More > 0 {
 		s += fmt.Sprintf("; and %d more", e.More)
 	}

@@ -56,9 +56,9 @@ func TestCheckOfANodeThatIsDown(t *testing.T) {
 func TestCheckSaysRepairedOnlyIfItIs(t *testing.T) {
 	t.Parallel()
 	for want, check := range map[string]api.NodeCheck{
-		"is repaired":          {Problems: []string{"object 12ab is damaged; healed from other nodes"}},
-		"is no backup":         {Problems: []string{"snapshot 3 of db cannot be restored: it is no database"}, Unusable: 1},
-		"did not finish on n1": {Problems: []string{"object 12ab is damaged"}, Error: "no space left on device"},
+		"is repaired":                {Problems: []string{"object 12ab is damaged; healed from other nodes"}},
+		"does not protect your data": {Problems: []string{"snapshot 3 of db cannot be restored: it is no database"}, Unusable: 1},
+		"did not finish on n1":       {Problems: []string{"object 12ab is damaged"}, Error: "no space left on device"},
 	} {
 		n := newFakeNode(t)
 		check.Node = "n1"

@@ -146,10 +146,10 @@ func (s server) principal(ctx context.Context, database string, d *definitions, 
 	if slices.Contains(d.definers, p.User+"@"+p.Host) {
 		p.Global = h.global
 		if h.global != nil && p.User != s.user {
-			d.left = append(d.left, fmt.Sprintf("the server-wide privileges of %s, the DEFINER of a view or stored program (a restore on another server grants those privileges on this database only)", p.grantee()))
+			d.left = append(d.left, fmt.Sprintf("the global rights of definer %s (another server grants them on this database only)", p.grantee()))
 		}
 		for _, other := range slices.Compact(slices.Sorted(slices.Values(h.elsewhere))) {
-			d.left = append(d.left, fmt.Sprintf("the privileges that %s, the DEFINER of a view or stored program, has on the separate database %q", p.grantee(), other))
+			d.left = append(d.left, fmt.Sprintf("the rights of definer %s on database %q", p.grantee(), other))
 		}
 	}
 	if s.is.isMySQL() && len(p.Roles) > 0 {

@@ -149,7 +149,7 @@ func TestServiceThatLeftTheModel(t *testing.T) {
 	c.Run(service("old", ""))
 	c.Deploy(service("new", ""))
 	g := deployed(t, c)
-	equal(t, reasons(g), []string{"new@n1: no other node suits the service", "old@n1: the instance is left over from an earlier deployment"})
+	equal(t, reasons(g), []string{"new@n1: no other node suits the service", "old@n1: the instance is left over from an earlier deployment, and is not part of the current one"})
 	equal(t, []any{g.Services[1].Type, g.Services[1].Obsolete}, []any{"process", true})
 }
 

@@ -22,10 +22,10 @@ func TestPassedOver(t *testing.T) {
 		want         string
 	}{
 		{snapshots{best, imported}, snapshots{best}, "^$"},
-		{snapshots{best, newer}, snapshots{best}, "^the backup lacks the newer snapshot 2"},
-		{snapshots{best, bad}, snapshots{best}, "^the backup lacks the newer snapshot 3"},
-		{snapshots{best, bad}, snapshots{bad, best}, "^snapshot 3 failed[^;]*$"},
-		{snapshots{best, newer, bad}, snapshots{bad, best}, "^snapshot 3 failed.*;.* snapshot 2"},
+		{snapshots{best, newer}, snapshots{best}, "^this older snapshot is restored because the backup lacks the newer snapshot 2"},
+		{snapshots{best, bad}, snapshots{best}, "^this older snapshot is restored because the backup lacks the newer snapshot 3"},
+		{snapshots{best, bad}, snapshots{bad, best}, "^[^;]*snapshot 3 failed[^;]*$"},
+		{snapshots{best, newer, bad}, snapshots{bad, best}, "^[^;]*snapshot 3 failed.*;.* snapshot 2"},
 	} {
 		old := &state.State{}
 		for _, x := range tc.listed {

@@ -153,7 +153,7 @@ func (t *translator) deployedBlocks() modelBlocks {
 	}
 	m, diags := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}})
 	if diags.HasErrors() {
-		t.fail(nil, "Deploy the whole Compose file with isonomia deploy.", "the deployed model cannot be read: %v", diags)
+		t.fail(nil, "Deploy the whole Compose file with the command deploy.", "the deployed model cannot be read: %v", diags)
 		return modelBlocks{}
 	}
 	old := splitModel(d.Model, nil, m)
