@@ -69,7 +69,7 @@ func TestExec(t *testing.T) {
 		}
 	}
 	says(t, cli(t, c.Node(0), "exec", "-e", "COLOUR=pink", "-w", "/usr", "web", "sh", "-c", "echo $COLOUR $PWD"), 0, "pink /usr")
-	if r := cli(t, c.Node(0), "exec", "web@n1", "--", "true"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "is not running on n1") {
+	if r := cli(t, c.Node(0), "exec", "web@n1", "--", "true"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "does not run on n1") {
 		t.Errorf("where it does not run: %d %s", r.Code, r.Stderr)
 	}
 	if got := eventsOf(t, c, "exec"); len(got) != 3 {
