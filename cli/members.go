@@ -93,6 +93,9 @@ func memberNote(m api.Member) string {
 	if m.Note != "" {
 		parts = append(parts, m.Note)
 	}
+	if len(m.Systems) > 0 {
+		parts = append(parts, "dedicated to "+strings.Join(m.Systems, " and "))
+	}
 	if m.Via != "" {
 		parts = append(parts, "reached via "+m.Via)
 	}

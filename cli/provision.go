@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/cli/people"
 	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
@@ -102,12 +103,15 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			"In a terminal, the command offers to install a container runtime, which Compose projects need. --install installs other\n" +
 			"packages of the Linux distribution. To install packages on existing nodes, give the names of those nodes.",
 		Example: "  isonomia node add root@10.0.0.1 root@10.0.0.2 root@10.0.0.3\n" +
-			"  isonomia node add --role worker --from dist edge=ann@10.0.0.4\n" +
+			"  isonomia node add --role worker --system shop --from dist edge=ann@10.0.0.4\n" +
 			"  isonomia node add --install postgresql,python3-venv n1 n2",
 		Args: between(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if o.Role != "manager" && o.Role != state.RoleWorker {
 				return usagef("use manager or worker", "--role %q is not known", o.Role)
+			}
+			if err := people.CheckDedication(o.Role, o.Systems, cmd.Flags().Changed("system")); err != nil {
+				return err
 			}
 			if o.Person = cmp.Or(o.Person, personName(c.getenv)); !state.ValidName(o.Person) {
 				return usagef(config.NameHint, "--as %q cannot be the name of a user", o.Person)
@@ -133,6 +137,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	f.register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Role, "role", "manager", "`ROLE` of the nodes that join: manager or worker")
+	flags.StringSliceVar(&o.Systems, "system", nil, people.DedicationUsage)
 	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which other nodes reach that machine (repeatable; default: the address of its default route)")
 	flags.Lookup("advertise").DefValue = "" // not "[]"
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")

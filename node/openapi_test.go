@@ -334,6 +334,7 @@ func (n tour) access() {
 	n.ask("POST /v1/secrets/reveal", `{"name": "pin"}`)
 	n.ask("POST /v1/people", `{"name": "ann"}`)
 	token := n.field("id", n.ask("POST /v1/tokens", `{}`))
+	n.ask("POST /v1/tokens/dedicated", `{"systems": ["shop"]}`)
 	n.ask("POST /v1/api-tokens", `{"name": "ci"}`)
 	n.get("secrets", "people", "tokens", "api-tokens", "ca", "entrance", "audit")
 	for _, path := range []string{"secrets/pin", "people/ann", "api-tokens/ci", "tokens/" + token} {

@@ -419,6 +419,9 @@ func (s *sim) recordMembers() {
 	token := state.Token{ID: "spare", Role: "node", Hash: []byte("hash"), UsesLeft: 1, Created: s.now, Expires: s.now.Add(time.Hour)}
 	spare := state.Node{ID: "spare", Name: "spare", Host: "10.0.0.99", Key: []byte("key"), StateMax: state.StateVersion}
 	s.accept(state.CreateToken{Token: token}, state.Admit{Token: "spare", Secret: []byte("hash"), Node: spare, Now: s.now}, state.RevokeToken{ID: "spare"})
+	dedicating := state.Token{ID: "dedicated", Role: state.RoleWorker, Systems: []string{"shop"}, Hash: []byte("hash"), UsesLeft: 1, Created: s.now, Expires: s.now.Add(time.Hour)}
+	dedicated := state.Node{ID: "dedicated", Name: "dedicated", Systems: []string{simSystem}, StateMax: state.StateVersion}
+	s.accept(state.CreateToken{Token: dedicating}, state.Admit{Token: "dedicated", Secret: []byte("hash"), Node: dedicated, Now: s.now}, state.RemoveNode{ID: "dedicated", At: s.now})
 	s.accept(state.UpdateNode{ID: "spare", Host: "10.0.0.98", Attributes: map[string]string{"zone": "b"}, Version: "2", StateMax: 1, Sick: strings.Repeat("disk full ", state.MaxSick)})
 	s.accept(state.SealCA{Sealed: map[string][]byte{"spare": []byte("sealed"), "node01": []byte("sealed")}})
 	s.accept(state.RecordBuild{Build: state.BuildRecord{Input: "in", Output: "one", At: s.now}}, state.RecordBuild{Build: state.BuildRecord{Input: "in", Output: "two"}},

@@ -2,11 +2,14 @@ package people
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -27,23 +30,29 @@ func Token(c Console) *cobra.Command {
 
 func createToken(c Console) *cobra.Command {
 	req := api.TokenRequest{}
+	var systems []string
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create and print a token with which new nodes join the cluster",
 		Long: "Create and print a token with which new nodes join the cluster. The token is shown only once: the cluster cannot show it again.\n" +
 			"Give the token to the new node in a file or in $ISONOMIA_TOKEN, because other users can see command lines.\n\n" +
-			"A manager may vote in the cluster's decisions, and root on a manager has full control of the cluster. A worker only runs services.",
-		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
+			"A manager may vote in the cluster's decisions, and root on a manager has full control of the cluster. A worker only runs services.\n\n" +
+			"A worker receives the data, secrets and TLS keys of any system that it runs or serves. With --system, the worker is dedicated:\n" +
+			"it runs and serves only those systems, although it can still read the configuration of all systems.",
+		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker --system shop\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
 		Args:    c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if req.Uses < 1 || req.TTL <= 0 {
 				return &api.Error{Code: api.CodeUsage, Message: "--uses and --ttl must be positive", Hint: "for example --uses 3 --ttl 10m"}
 			}
+			if err := CheckDedication(req.Role, systems, cmd.Flags().Changed("system")); err != nil {
+				return err
+			}
 			client, err := c.Client()
 			if err != nil {
 				return err
 			}
-			token, err := client.CreateToken(cmd.Context(), req)
+			token, err := client.CreateTokenFor(cmd.Context(), req, systems)
 			if err != nil {
 				return err
 			}
@@ -51,10 +60,28 @@ func createToken(c Console) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&req.Role, "role", "manager", "`ROLE` of the nodes that join: manager, or worker for machines that you trust less")
+	cmd.Flags().StringSliceVar(&systems, "system", nil, DedicationUsage)
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "`NUMBER` of nodes that may join with the token")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which the token is valid")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"manager", "worker"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
+}
+
+// DedicationUsage describes the flag --system of the commands that add workers.
+const DedicationUsage = "with --role worker: dedicate the workers to the project or system of this `NAME`, so that they get nothing of other systems (repeatable)"
+
+// CheckDedication checks the flag --system of those commands. An empty value must not stand for all systems.
+func CheckDedication(role string, systems []string, given bool) error {
+	if !given {
+		return nil
+	}
+	if role != state.RoleWorker {
+		return &api.Error{Code: api.CodeUsage, Message: "--system needs --role worker, because a manager has the keys of all systems", Hint: "for example --role worker --system shop"}
+	}
+	if len(systems) == 0 || slices.ContainsFunc(systems, func(name string) bool { return !state.ValidSystem(name) }) {
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--system %q is not the name of a system", strings.Join(systems, ",")), Hint: "see isonomia systems"}
+	}
+	return nil
 }
 
 func listTokens(c Console) *cobra.Command {
@@ -90,7 +117,11 @@ func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) 
 		if !tok.Expires.After(now) {
 			expires = "expired"
 		}
-		rows = append(rows, []string{tok.ID, tok.Role, strconv.Itoa(tok.UsesLeft), expires, duration(now.Sub(tok.Created)) + " ago", tok.By})
+		role := tok.Role
+		if len(tok.Systems) > 0 {
+			role += " for " + strings.Join(tok.Systems, ",")
+		}
+		rows = append(rows, []string{tok.ID, role, strconv.Itoa(tok.UsesLeft), expires, duration(now.Sub(tok.Created)) + " ago", tok.By})
 	}
 	return []string{"ID", "ROLE", "USES LEFT", "EXPIRES", "CREATED", "BY"}, rows
 }

@@ -294,7 +294,7 @@ func (q inquiry) causeOfHost(p Problem) *Problem {
 		}
 		var nodes []gap
 		for id, n := range q.s.Nodes.All() {
-			if in.ServedBy(n) && !n.Left {
+			if n.Serves(p.System, in) && !n.Left {
 				nodes = append(nodes, gap{node: id})
 			}
 		}

@@ -57,7 +57,7 @@ func CertificateHint(need plan.CertificateNeed) string {
 // DNSAdvice says where the name of a host should lead.
 func DNSAdvice(s *state.State, need plan.CertificateNeed) string {
 	for _, n := range s.Nodes.All() {
-		if need.Ingress.ServedBy(n) && n.Takes() {
+		if n.Serves(need.System, need.Ingress) && n.Takes() {
 			return fmt.Sprintf("the host name must lead to port 80 of a node that serves the host, such as %s (%s)", n.Name, n.Host)
 		}
 	}

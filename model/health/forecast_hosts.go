@@ -120,7 +120,7 @@ func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
 			}
 			follows := in.KeepsRecords() || len(in.Floating) > 0 && len(old.Floating) > 0
 			for _, id := range serving.Entries(s.Arrivals.At(host)) {
-				if n := s.Nodes.At(id); s.IsMember(id) && old.ServedBy(n) && !in.ServedBy(n) && !follows {
+				if n := s.Nodes.At(id); s.IsMember(id) && n.Serves(p.System, old) && !n.Serves(p.System, in) && !follows {
 					warnings = append(warnings, fmt.Sprintf("the DNS records of %s lead to %s, which would no longer serve the host: change the DNS records first", host, n.Name))
 				}
 			}

@@ -79,7 +79,7 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 func lacksRequests(s *state.State, seen Observations, system string) bool {
 	for id := range seen.Unheard {
 		n := s.Nodes.At(id)
-		if !n.Down && slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return in.ServedBy(n) }) {
+		if !n.Down && slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return n.Serves(system, in) }) {
 			return true
 		}
 	}

@@ -159,7 +159,7 @@ func (e *examination) isCopyOverdue(r *state.Instance, newest state.Snapshot, wa
 // holderGaps says of each further member why it lacks a snapshot.
 func (e *examination) holderGaps(snap state.Snapshot) (gaps []gap) {
 	for id, n := range e.s.Nodes.All() {
-		if n.Left || n.Removed || slices.Contains(snap.Holders, id) {
+		if n.Left || n.Removed || !n.Accepts(snap.System) || slices.Contains(snap.Holders, id) {
 			continue
 		}
 		why := "has not fetched the snapshot"

@@ -63,7 +63,7 @@ func (e *examination) checkServed(system string, in state.Ingress) {
 	p := Problem{Code: IngressUnserved, System: system, Subject: in.Name(), Hint: "isonomia members",
 		Message: "no node serves " + in.Name() + ": none of the nodes listed in its ingress is a member of the cluster"}
 	for _, n := range e.s.Nodes.All() {
-		if !in.ServedBy(n) || n.Left {
+		if !n.Serves(system, in) || n.Left {
 			continue
 		}
 		why := serving.WhyForbidden(e.s, n, system, in)

@@ -64,7 +64,7 @@ func (e Equipment) missingOn(n state.Node) (packages []string) {
 func (e Equipment) survey(s *state.State) (equipped []string, install string) {
 	var packages, nodes []string
 	for _, n := range s.Nodes.All() {
-		if !n.Takes() || e.pins != nil && !slices.Contains(e.pins, n.Name) {
+		if !n.Takes() || len(n.Systems) > 0 && !slices.Contains(e.pins, n.Name) || e.pins != nil && !slices.Contains(e.pins, n.Name) {
 			continue
 		}
 		if missing := e.missingOn(n); len(missing) > 0 {

@@ -89,6 +89,9 @@ func (c *composer) checkIngresses() {
 			if !slices.Contains(members, name) && !c.hopeless() {
 				c.fail(in.Range, fmt.Sprintf("ingress %s lists node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
 			}
+			if n, _ := s.NodeByName(name); !n.Accepts(c.in.System) {
+				c.fail(in.Range, fmt.Sprintf("ingress %s lists node %q, but %s", in.Name(), name, dedicatedElsewhere), "List other nodes in the ingress.")
+			}
 		}
 		for _, name := range in.Secrets() {
 			if c.secrets.Versions[name] == 0 {
@@ -111,7 +114,7 @@ func (c *composer) checkUpstreams(in config.Ingress) {
 	}
 	for _, id := range c.nodes {
 		n := c.in.State.Nodes.At(id)
-		if !c.in.State.IsMember(id) || !in.ServedBy(n) || n.Down {
+		if !c.in.State.IsMember(id) || !n.Serves(c.in.System, in.Ingress) || n.Down {
 			continue
 		}
 		for _, p := range in.Paths {
@@ -150,11 +153,11 @@ func (c *composer) checkFileRoots(in config.Ingress) {
 }
 
 // tellMissingFiles warns of serving nodes from which a constraint or a pin keeps a package.
-func tellMissingFiles(s *state.State, m Manifest) (warnings []string) {
+func (p *Plan) tellMissingFiles(s *state.State, m Manifest) (warnings []string) {
 	for _, in := range m.Ingresses {
 		for _, b := range slices.DeleteFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Port != "" }) {
 			for id, n := range s.Nodes.All() {
-				serves := s.IsMember(id) && in.ServedBy(n) && !n.Down && !n.Draining
+				serves := s.IsMember(id) && n.Serves(p.System, in) && !n.Down && !n.Draining
 				if serves && !slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool { return r.Service == b.Service && r.Node == id }) {
 					warnings = append(warnings, fmt.Sprintf("node %s serves the ingress %s, but does not get the files of %s, because a pin or constraint excludes that node: list only nodes that have the files in the ingress", n.Name, in.Name(), b.Service))
 				}

@@ -47,13 +47,13 @@ func tellRecords(s *state.State, system string, in state.Ingress) (warnings []st
 		return warnings
 	}
 	const remedy = "isonomia addresses add ADDRESS --on NODE"
-	addresses := serving.NodeAddresses(s, in)
+	addresses := serving.AddressesOf(s, system, in)
 	published := slices.Collect(maps.Values(addresses))
 	var private, absent []string
 	for id, n := range s.Nodes.Refs("") {
 		if addresses[n.Host] == id && serving.IsPrivate(n.Host) && !s.Addresses.Has(n.Host) {
 			private = append(private, n.Name)
-		} else if in.ServedBy(*n) && !n.Left && !slices.Contains(published, id) {
+		} else if n.Serves(system, in) && !n.Left && !slices.Contains(published, id) {
 			absent = append(absent, n.Name)
 		}
 	}

@@ -512,6 +512,8 @@ func (c *composer) refusal(s *config.Service, id string) string {
 func (c *composer) mismatch(s *config.Service, id string) string {
 	n := c.in.State.Nodes.At(id)
 	switch {
+	case !n.Accepts(c.in.System):
+		return dedicatedElsewhere
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id):
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
@@ -660,7 +662,7 @@ func (c *composer) askedOf(s *config.Service) string {
 	}
 	present := c.sick
 	if asked, some := asks(s); some {
-		fmt.Fprintf(&b, " rights %s %v", s.Type, asked)
+		fmt.Fprintf(&b, " rights of %s %v", s.Name, asked) // each service keeps the rights that it has
 		present = c.nodes
 	}
 	if needsCurrentKeeper(s) && slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).HasOldKeeper() }) {

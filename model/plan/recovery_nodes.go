@@ -34,6 +34,10 @@ func MapNodes(old, now *state.State, given map[string]string) (map[string]string
 		}
 	}
 	heirs := SortedValues(to)
+	isDedicated := func(n state.Node) bool { return len(n.Systems) > 0 }
+	if open := slices.DeleteFunc(slices.Clone(heirs), isDedicated); len(open) > 0 { // a dedicated worker would refuse most systems
+		heirs = open
+	}
 	for _, n := range SortedValues(from) {
 		if names[n.Name] != "" {
 			continue

@@ -78,6 +78,8 @@ func (x *replicaChoice) obstacle(id string) string {
 		return "the node is down"
 	case n.Draining:
 		return "the node is drained"
+	case !n.Accepts(x.in.System):
+		return dedicatedElsewhere
 	case x.excluded[id] == "" && !x.trusted.Allows(id, x.in.component(x.server), HoldReplica):
 		return "the node is a worker, and the service is not pinned to it"
 	case slices.Contains(x.failing, id):

@@ -40,9 +40,11 @@ func (c *composer) trust() *Trust {
 }
 
 // Allows reports whether a node may be given something of a component. Managers can read everything anyway. A worker gets
-// only what it could get by running the service, and copies that could not be made otherwise.
+// only what it could get by running the service, and copies that could not be made otherwise. A dedicated worker gets
+// nothing of other systems.
 func (t *Trust) Allows(node, component string, what Holding) bool {
-	if !t.s.IsMember(node) {
+	system, service, _ := state.SplitCustodyKey(component)
+	if !t.s.IsMember(node) || !t.s.Nodes.At(node).Accepts(system) {
 		return false
 	}
 	if t.s.Nodes.At(node).Server {
@@ -50,12 +52,11 @@ func (t *Trust) Allows(node, component string, what Holding) bool {
 	}
 	switch what {
 	case HoldTestRestore:
-		system, service, _ := state.SplitCustodyKey(component)
 		return slices.ContainsFunc(t.s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && !r.Obsolete })
 	case HoldReplica:
 		return t.admitted(component)[node]
 	case HoldCopy:
-		return t.admitted(component)[node] || t.lacksHolders(component)
+		return t.admitted(component)[node] || t.lacksHolders(component, t.s.PolicyOf(component).Copies)
 	case HoldKey: // a node that had the data must still be able to save them
 		isDue := func(snap state.Snapshot) bool { return !snap.Kind().IsStray() && t.MayHold(node, snap) }
 		_, owesCopy := t.s.AwaitedLoss(component, node)
@@ -68,7 +69,7 @@ func (t *Trust) Allows(node, component string, what Holding) bool {
 
 // lacksHolders reports whether the cluster has fewer trusted nodes than a component has copies. A node that is down counts:
 // a key cannot be taken back once its reboot is over. A manager that the model has no use for may be drained for good.
-func (t *Trust) lacksHolders(component string) bool {
+func (t *Trust) lacksHolders(component string, copies int) bool {
 	trusted := 0
 	for id, n := range t.s.Nodes.Refs("") {
 		if n.Left || n.Removed {
@@ -78,7 +79,7 @@ func (t *Trust) lacksHolders(component string) bool {
 			trusted++
 		}
 	}
-	return trusted < t.s.PolicyOf(component).Copies
+	return trusted < copies
 }
 
 // admitted returns the nodes on which the model lets a component's data be, by id.
@@ -121,11 +122,11 @@ func (c *composer) sharingNode(s *config.Service) []*config.Service {
 	return slices.Concat(c.placedWith(s), c.withDatabases(s))
 }
 
-// keepsOff reports whether the model forbids a node to a service, whatever is installed or free there.
+// keepsOff reports whether the model or a worker's dedication forbids a node to a service, whatever is installed or free there.
 func (c *composer) keepsOff(s *config.Service, id string) bool {
 	n := c.info[id]
 	fails := func(k *config.Constraint) bool { return violated(k, n, &config.Budget{Unlimited: true}) != "" }
-	return !c.declares(n.Name) || !c.in.pinAllows(s.Name, n.Name) || slices.ContainsFunc(s.Constraints, fails)
+	return !c.in.State.Nodes.At(id).Accepts(c.in.System) || !c.declares(n.Name) || !c.in.pinAllows(s.Name, n.Name) || slices.ContainsFunc(s.Constraints, fails)
 }
 
 // MisplacedReplicas returns the nodes that have a replica which they would not be given now.
@@ -174,7 +175,7 @@ func (t *Trust) ReadableBy(node string) Readable {
 		}
 	}
 	for host, need := range CertificateNeeds(s) {
-		if gets := n.Server || need.Ingress.ServedBy(n); gets && s.Certificates.At(host).Issued.Key != nil {
+		if gets := n.Server || n.Serves(need.System, need.Ingress); gets && s.Certificates.At(host).Issued.Key != nil {
 			hosts[host] = true
 		}
 	}

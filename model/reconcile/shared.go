@@ -40,6 +40,9 @@ func Expected(s *state.State, port state.Reservation) bool {
 // Relays reports whether a node passes the connections of a shared or former port to other nodes. It also does while a Floating
 // instance leaves it, or is being prepared on it: the relay is then the last target of the address.
 func Relays(s *state.State, node string, port state.Reservation) bool {
+	if !s.Nodes.At(node).Accepts(port.System) {
+		return false
+	}
 	leaves, arrives := false, false
 	for _, r := range s.ServiceInstances(port.System, port.Service) {
 		switch {

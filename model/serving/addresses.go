@@ -16,10 +16,19 @@ func IsPrivate(address string) bool {
 	return ip.IsPrivate() || netip.MustParsePrefix(sharedSpace).Contains(ip)
 }
 
-// NodeAddresses returns the addresses that DNS may have for the nodes of an ingress, each with the id of its node. A node has
-// those that an admin has stated. Without any of that family, a manager has its address in the mesh, unless that is private and another's is not.
+// NodeAddresses is AddressesOf for an ingress that is deployed.
 func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
-	serves := func(n state.Node) bool { return n.ID != "" && !n.Left && in.ServedBy(n) }
+	system := ""
+	if len(in.Hosts) > 0 {
+		system = s.HostOwner(in.Name())
+	}
+	return AddressesOf(s, system, in)
+}
+
+// AddressesOf returns the addresses that DNS may have for the nodes of an ingress, each with the id of its node. A node has
+// those that an admin has stated. Without any of that family, a manager has its address in the mesh, unless that is private and another's is not.
+func AddressesOf(s *state.State, system string, in state.Ingress) map[string]string {
+	serves := func(n state.Node) bool { return n.ID != "" && !n.Left && n.Serves(system, in) }
 	addresses, stated := map[string]string{}, map[string][]string{}
 	for ip, a := range s.Addresses.Refs("") {
 		if a.Floating == nil && serves(s.Nodes.At(a.Node)) {

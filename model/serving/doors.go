@@ -66,7 +66,7 @@ func DoorsOf(s *state.State, system string, in state.Ingress, host string) map[s
 	if HostOf(s.Systems.At(system), in, host).Plain {
 		port = state.HTTPPort
 	}
-	addresses := NodeAddresses(s, in)
+	addresses := AddressesOf(s, system, in)
 	maps.Copy(addresses, s.Arrivals.At(host).Nodes)
 	doors, working := map[string]Door{}, workingNodes(s, system, in, host)
 	for text, node := range addresses {

@@ -112,7 +112,7 @@ type Claim struct {
 func Claims(s *state.State, node string) (claims []Claim) {
 	for text, a := range s.Addresses.Refs("") {
 		ip, err := netip.ParseAddr(text)
-		if err == nil && slices.ContainsFunc(usersOf(s, *a), func(u user) bool { return u.ingress.ServedBy(s.Nodes.At(node)) }) {
+		if err == nil && slices.ContainsFunc(usersOf(s, *a), func(u user) bool { return s.Nodes.At(node).Serves(u.system, u.ingress) }) {
 			claims = append(claims, Claim{IP: ip, Hold: a.Node == node || a.HasHook(), Routed: a.HasHook()})
 		}
 	}

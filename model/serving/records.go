@@ -35,7 +35,7 @@ func KeptHosts(s *state.State) (hosts []Kept) {
 // Eligible returns all addresses that the host's records could have, each with the id of its node; a floating one has none.
 func (k Kept) Eligible(s *state.State) map[string]string {
 	if len(k.Ingress.Floating) == 0 {
-		return NodeAddresses(s, k.Ingress)
+		return AddressesOf(s, k.System, k.Ingress)
 	}
 	floating := map[string]string{}
 	for _, ip := range k.Ingress.Floating {

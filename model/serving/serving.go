@@ -97,7 +97,7 @@ func Nodes(s *state.State, system string, in state.Ingress, name string) (verdic
 	host := HostOf(s.Systems.At(system), in, name)
 	certified := host.Plain || s.Certificates.At(name).Issued.Chain != ""
 	for id, n := range s.Nodes.Refs("") {
-		if n.Left || !in.ServedBy(*n) {
+		if n.Left || !n.Serves(system, in) {
 			continue
 		}
 		v := Verdict{Node: id}

@@ -42,6 +42,10 @@ func (t *tx) admit(c Admit) Result {
 	tok := t.s.Tokens.At(c.Token)
 	n.Server = tok.Role != RoleWorker && (n.Server || len(tok.Key) == 0 || t.s.Cluster.Rootless)
 	n.Admitted, n.Epoch, n.Down, n.Left = c.Now, 1, false, false
+	n.Systems = nil
+	if tok.Role == RoleWorker && t.s.Version >= DedicatedWorkerVersion {
+		n.Systems = tok.Systems
+	}
 	tok.UsesLeft--
 	t.s.Tokens = t.s.Tokens.Set(tok.ID, tok)
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)

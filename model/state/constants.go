@@ -106,6 +106,9 @@ const OptionalSnapshotVersion = 21
 // images and secrets, and in which a first deployment can keep running after a failure.
 const ProjectFilesVersion = 22
 
+// DedicatedWorkerVersion is the first version of State in which a worker's join token can limit the worker to some systems.
+const DedicatedWorkerVersion = 23
+
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 

@@ -111,10 +111,15 @@ type IngressTLS struct {
 // Name returns the first host.
 func (in Ingress) Name() string { return in.Hosts[0] }
 
-// ServedBy reports whether a node answers requests for the ingress.
-func (in Ingress) ServedBy(n Node) bool {
-	return !n.Removed && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
+// Serves reports whether the node answers requests for an ingress of a system, and so receives its TLS keys and passwords.
+func (n Node) Serves(system string, in Ingress) bool {
+	return !n.Removed && n.Accepts(system) && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
 }
+
+// ServedBy reports whether a node answers requests for the ingress.
+//
+// Deprecated: An ingress does not know its system, so the result is always false for a dedicated worker. Use Node.Serves.
+func (in Ingress) ServedBy(n Node) bool { return n.Serves("", in) }
 
 // Backends returns the backends of all paths, and the services that authenticate their visitors.
 func (in Ingress) Backends() (all []IngressBackend) {
@@ -177,7 +182,7 @@ func UnsealedIngressSecrets(s *State) (missing []SecretSeal) {
 		for _, name := range SortedKeys(users) {
 			v := s.Secrets.At(SecretKey(sys.Name, name)).Newest()
 			for id, n := range s.Nodes.Refs("") {
-				if v.Box != nil && v.Readers[id] == nil && slices.ContainsFunc(users[name], func(in Ingress) bool { return in.ServedBy(*n) }) {
+				if v.Box != nil && v.Readers[id] == nil && slices.ContainsFunc(users[name], func(in Ingress) bool { return n.Serves(sys.Name, in) }) {
 					missing = append(missing, SecretSeal{System: sys.Name, Name: name, Number: v.Number, Node: id})
 				}
 			}

@@ -60,11 +60,11 @@ func IngressAt(s *State, system string, wanted []Ingress, r Reservation) (Ingres
 	if r.Resource != "ports" || r.Number != HTTPPort && r.Number != HTTPSPort {
 		return IngressConflict{}, false
 	}
-	if name := occupant(s, wanted, r); name != "" {
+	if name := occupant(s, system, wanted, r); name != "" {
 		return IngressConflict{System: system, Ingress: name, Port: r}, true
 	}
 	for _, other := range s.Systems.All() {
-		if name := occupant(s, other.AllIngresses(), r); name != "" && other.Name != system {
+		if name := occupant(s, other.Name, other.AllIngresses(), r); name != "" && other.Name != system {
 			return IngressConflict{System: other.Name, Ingress: name, Port: r}, true
 		}
 	}
@@ -76,9 +76,9 @@ func webPortHolders(s *State) []Reservation {
 }
 
 // occupant names the ingress that listens on a reservation of HTTPPort or HTTPSPort; "" = none.
-func occupant(s *State, ingresses []Ingress, r Reservation) string {
+func occupant(s *State, system string, ingresses []Ingress, r Reservation) string {
 	for _, in := range ingresses {
-		if (r.Number == HTTPPort || in.TLS.Mode != TLSOff) && (r.Node == "" || in.ServedBy(s.Nodes.At(r.Node))) {
+		if (r.Number == HTTPPort || in.TLS.Mode != TLSOff) && (r.Node == "" || s.Nodes.At(r.Node).Serves(system, in)) {
 			return in.Name()
 		}
 	}

@@ -193,7 +193,7 @@ func canStay(s *State, system string, former []Ingress) bool {
 			}
 		}
 	}
-	return !slices.ContainsFunc(webPortHolders(s), func(r Reservation) bool { return r.System == system && occupant(s, former, r) != "" })
+	return !slices.ContainsFunc(webPortHolders(s), func(r Reservation) bool { return r.System == system && occupant(s, system, former, r) != "" })
 }
 
 func (b IngressBackend) leadsTo(r Instance) bool {

@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 22
+const StateVersion = 23
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -151,6 +151,13 @@ type Node struct {
 	Removed bool `cbor:"21,keyasint,omitempty"`
 	// Saved is that of its SwitchOff, while the node is Off.
 	Saved map[string]string `cbor:"22,keyasint,omitempty" json:",omitempty"`
+	// Systems are the only systems that a dedicated worker runs and serves; none = all. They come from its join token.
+	Systems []string `cbor:"23,keyasint,omitempty" json:",omitempty"`
+}
+
+// Accepts reports whether the node may run the services of a system, and receive the system's data, secrets and keys.
+func (n Node) Accepts(system string) bool {
+	return len(n.Systems) == 0 || slices.Contains(n.Systems, system)
 }
 
 // Takes reports whether instances may be placed on the node. It is also true for a sick node: see TakesNothingNew.
@@ -184,7 +191,7 @@ type Token struct {
 	By       string    `cbor:"7,keyasint"`
 	// Key is the public key that verifies the holder's signature; nil = the holder sends the secret instead.
 	Key []byte `cbor:"8,keyasint,omitempty"`
-	// Person and Systems are set in tokens for people: the name that may log in, and the systems that this person may use.
+	// Person is the name that may log in with a token for people. Systems limits that person, or the workers that join with the token.
 	Person  string   `cbor:"9,keyasint,omitempty"`
 	Systems []string `cbor:"10,keyasint,omitempty"`
 }

@@ -66,7 +66,7 @@ func vetNewcomer(n state.Node) error {
 	switch {
 	case !trust.NodeName().MatchString(n.Name):
 		return fmt.Errorf("%.80q is not a node name", n.Name)
-	case n.Removed || n.Fenced || n.Off || n.Draining || n.Away != 0:
+	case n.Removed || n.Fenced || n.Off || n.Draining || n.Away != 0 || len(n.Systems) > 0:
 		return errors.New("the request sets a node status that only the cluster may set")
 	}
 	return errors.Join(vetID(n.ID, n.Key), vetFacts(n.Host, n.Version, n.Attributes))

@@ -60,6 +60,8 @@ type Member struct {
 	Relays     string            `json:"relays,omitempty"` // why connections to its services go through the keeper; absent if the kernel leads them
 	Sick       string            `json:"sick,omitempty"`   // why it takes nothing new, e.g. "disk full: 12 MB free of 1.0 GB at /var/lib/isonomia"
 
+	Systems []string `json:"systems,omitempty"` // the only ones that a dedicated worker runs and serves; absent for other nodes
+
 	// Both are in nanoseconds, as the answering node measured them. They are absent for that node, and for one that it does not reach.
 	RTT         time.Duration  `json:"rtt,omitempty"`
 	ClockOffset *time.Duration `json:"clock_offset,omitempty"` // positive if its clock is ahead; absent also if its release does not tell
@@ -286,6 +288,14 @@ type TokenRequest struct {
 	By   string        `json:"by,omitempty"` // see DeployRequest
 }
 
+// DedicatedTokenRequest is the body of POST /v1/tokens/dedicated, which creates a token for workers that run and serve only some systems.
+type DedicatedTokenRequest struct {
+	Systems []string      `json:"systems"`      // at least one; they need not be deployed yet
+	Uses    int           `json:"uses"`         // default 1
+	TTL     time.Duration `json:"ttl"`          // nanoseconds, default one hour
+	By      string        `json:"by,omitempty"` // see DeployRequest
+}
+
 // TokenCreated is the answer of POST /v1/tokens: the only time that the secret is shown.
 type TokenCreated struct {
 	ID    string `json:"id"`
@@ -300,6 +310,7 @@ type Token struct {
 	Expires  time.Time `json:"expires"`
 	Created  time.Time `json:"created"`
 	By       string    `json:"by"`
+	Systems  []string  `json:"systems,omitempty"` // to which the token limits its workers or its user; absent without a limit
 }
 
 // MissingRequest is the body of POST /v1/objects/missing: hex ids, at most 10,000. The answer is MissingReply. The

@@ -140,6 +140,14 @@ func (c *Client) CreateToken(ctx context.Context, req TokenRequest) (TokenCreate
 	return call[TokenCreated](ctx, c, changeTimeout, http.MethodPost, "/v1/tokens", req)
 }
 
+// CreateTokenFor is CreateToken, but if systems are given, the token's workers run and serve only those systems.
+func (c *Client) CreateTokenFor(ctx context.Context, req TokenRequest, systems []string) (TokenCreated, error) {
+	if len(systems) == 0 {
+		return c.CreateToken(ctx, req)
+	}
+	return call[TokenCreated](ctx, c, changeTimeout, http.MethodPost, "/v1/tokens/dedicated", DedicatedTokenRequest{Systems: systems, Uses: req.Uses, TTL: req.TTL, By: req.By})
+}
+
 // RevokeToken makes a token useless; CodeNotFound when there is none of that id.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil)

@@ -33,7 +33,7 @@ func (b *Builder) own() string {
 // place runs a build on the first node that has its programs. A build that fails for another reason is not repeated.
 func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
 	s, platform := b.cfg.Replica.State(), cmp.Or(req.For, b.own())
-	nodes, err := nodesFor(s, b.cfg.Node, b.own(), platform)
+	nodes, err := nodesFor(s, cmp.Or(req.System, api.DefaultSystem), b.cfg.Node, b.own(), platform)
 	if err != nil {
 		return api.BuildEvent{}, err
 	}
@@ -80,8 +80,8 @@ func (b *Builder) on(ctx context.Context, node string, req api.BuildRequest, log
 	return b.at(ctx, node, req, log)
 }
 
-// nodesFor returns the nodes that can take a build for a platform, or why there are none. own is the platform of self.
-func nodesFor(s *state.State, self, own, platform string) (able []string, err error) {
+// nodesFor returns the nodes that can take a system's build for a platform, or why there are none. own is the platform of self.
+func nodesFor(s *state.State, system, self, own, platform string) (able []string, err error) {
 	if own == platform {
 		if able = []string{self}; s.Nodes.At(self).Role() == state.RoleWorker { // it gives no work to others
 			return able, nil
@@ -90,10 +90,10 @@ func nodesFor(s *state.State, self, own, platform string) (able []string, err er
 	var down []string
 	others := map[string]bool{}
 	for id, n := range s.Nodes.All() {
-		switch system := systemOf(n); {
-		case n.Left || n.Removed:
-		case system != platform:
-			others[system] = true
+		switch kind := systemOf(n); {
+		case n.Left || n.Removed || !n.Accepts(system):
+		case kind != platform:
+			others[kind] = true
 		case n.Down || n.Sick != "":
 			down = append(down, n.Name)
 		case id != self:

@@ -23,8 +23,14 @@ const (
 	holdLate     = 10 * time.Minute       // at most between two tries to fetch one
 )
 
-// Replicate copies packages to a second node, if the cluster has one, so that they survive the loss of this node.
+// Replicate is ReplicateFor without a system, so no dedicated worker gets the packages.
 func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
+	return c.ReplicateFor(ctx, "", pkgs)
+}
+
+// ReplicateFor copies the packages of a system to a second node, if the cluster has one that accepts the system, so that they
+// survive the loss of this node.
+func (c *Store) ReplicateFor(ctx context.Context, system string, pkgs []string) error {
 	pkgs = slices.Compact(slices.Sorted(slices.Values(pkgs)))
 	for _, pkg := range pkgs {
 		id, err := snapshotstore.ParseID(pkg)
@@ -39,14 +45,15 @@ func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
 		return nil
 	}
 	c.uploads.pin(pkgs, time.Now())
-	return c.copyToOthers(ctx, pkgs, copies-1)
+	return c.copyToOthers(ctx, system, pkgs, copies-1)
 }
 
 // copyToOthers asks other nodes, the leader first, to hold trees, until enough do.
-func (c *Store) copyToOthers(ctx context.Context, trees []string, want int) error {
+func (c *Store) copyToOthers(ctx context.Context, system string, trees []string, want int) error {
 	s := c.cfg.Replica.State()
 	var last error
-	for node := range answering(ctx, c.holders(s), c.cfg.Probe) {
+	holders := slices.DeleteFunc(c.holders(s), func(id string) bool { return !s.Nodes.At(id).Accepts(system) })
+	for node := range answering(ctx, holders, c.cfg.Probe) {
 		err := c.AskToHold(ctx, node, trees)
 		if err == nil {
 			if want--; want == 0 {

@@ -110,6 +110,7 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 	next := *s
 	node := s.Nodes.At(r.cfg.Node)
 	node.Server = true // the only raft server must be a manager, even if it was a worker
+	node.Systems = nil
 	next.Nodes = next.Nodes.Set(node.ID, node)
 	cluster, renewed, err := r.cfg.Authority(s.Cluster, recoveryKey)
 	if err != nil {

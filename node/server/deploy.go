@@ -140,6 +140,7 @@ func planModel(compose plan.Compose, d plan.Draft) (change, error) {
 	}
 	if d.Kind == state.KindDeploy && !u.same {
 		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, parsed)...)
+		u.plan.Warnings = append(u.plan.Warnings, compose.WorkerWarnings(m)...)
 	}
 	if d.Scaled == nil {
 		u.plan.Warnings = append(u.plan.Warnings, unscaled(s, system, parsed)...)
@@ -458,7 +459,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	}
 	n.proposed.Store(&req.PlanRequest, nil)
 	defer n.proposed.Delete(&req.PlanRequest)
-	if err := n.content.Replicate(r.Context(), slices.Collect(maps.Values(req.Packages))); err != nil {
+	if err := n.content.ReplicateFor(r.Context(), systemOf(req.System), slices.Collect(maps.Values(req.Packages))); err != nil {
 		return nil, err
 	}
 	req.By = access.Asker(r.Context(), req.By)

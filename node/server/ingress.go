@@ -36,12 +36,12 @@ func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(syste
 			continue
 		}
 		for _, in := range sys.Ingresses() {
-			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
+			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, sys.Name, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
 				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{},
 				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in),
 				Floating: view.FloatingAddresses(s, sys.Name, in), Records: view.Records(s, sys.Name, in), Faults: steeringFaults(s, sys.Name, in)}
 			for _, id := range nodes {
-				if node := s.Nodes.At(id); in.ServedBy(node) {
+				if node := s.Nodes.At(id); node.Serves(sys.Name, in) {
 					own := listenFault(in, proxies[id])
 					out.Nodes = append(out.Nodes, api.IngressNode{Name: node.Name, Host: node.Host, Unbound: missing[id] == "" && own != "",
 						Fault: cmp.Or(missing[id], own, view.ReportedFault(s, sys, in, id))})
@@ -75,9 +75,9 @@ func listenFault(in state.Ingress, p health.Proxy) string {
 }
 
 // ingressURLs have this node's ports if it serves the ingress: those of isonomia dev are not the usual ones.
-func (n *Server) ingressURLs(s *state.State, in state.Ingress) []string {
+func (n *Server) ingressURLs(s *state.State, system string, in state.Ingress) []string {
 	var plain, secure int
-	if n.cfg.Network != nil && in.ServedBy(s.Nodes.At(n.id.ID)) {
+	if n.cfg.Network != nil && s.Nodes.At(n.id.ID).Serves(system, in) {
 		plain, secure = n.cfg.Network.IngressPorts()
 	}
 	return view.IngressURLs(in, plain, secure)
@@ -86,7 +86,7 @@ func (n *Server) ingressURLs(s *state.State, in state.Ingress) []string {
 func (n *Server) addURLs(s *state.State, status *api.Status) {
 	sys := s.Systems.At(status.System)
 	for _, in := range sys.Ingresses() {
-		urls := n.ingressURLs(s, in)
+		urls := n.ingressURLs(s, status.System, in)
 		if status.URLs = append(status.URLs, urls...); sys.InMaintenance(in) {
 			status.Maintenance = append(status.Maintenance, urls...)
 		}

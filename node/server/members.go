@@ -36,7 +36,7 @@ func (n *members) list() api.Members {
 	out := api.Members{Members: []api.Member{}, Warning: cmp.Or(n.noLeader(), n.faults(s, gossip), fewNodes(s))}
 	for id, node := range s.Nodes.All() {
 		m := api.Member{ID: id, Name: node.Name, Zone: node.Zone(), Attributes: node.Attributes, Version: node.Version,
-			Status: memberStatus(node, gossip[id], id == n.id.ID), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node)}
+			Status: memberStatus(node, gossip[id], id == n.id.ID), Role: n.role(node, voters), Note: n.memberNote(node, gossip[id]), Sick: n.sickness(node), Systems: node.Systems}
 		m.Via = s.Nodes.At(n.mesh.Via(id)).Name
 		if addr, ok := n.mesh.Resolve(id); ok {
 			m.Address = addr

@@ -33,7 +33,7 @@ func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.
 func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.Duration) (_ health.Tallies, unheard []string) {
 	s, all := n.known.State(), health.Tallies{}
 	serves := func(id, system string) bool {
-		return slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return in.ServedBy(s.Nodes.At(id)) })
+		return slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return s.Nodes.At(id).Serves(system, in) })
 	}
 	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool {
 		for system := range s.Systems.All() {

@@ -743,6 +743,11 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "createJoinToken", Summary: "Make a token with which nodes join",
 		Body: route.JSON[api.TokenRequest](), Answer: route.JSON[api.TokenCreated](),
 	}, {
+		// A node of an earlier release would ignore a new field in the route above, and create a token without limits.
+		Pattern: "POST /v1/tokens/dedicated", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postDedicatedToken),
+		ID: "createDedicatedJoinToken", Summary: "Make a token for workers that run and serve only some systems",
+		Body: route.JSON[api.DedicatedTokenRequest](), Answer: route.JSON[api.TokenCreated](),
+	}, {
 		Pattern: "DELETE /v1/tokens/{id}", Right: access.Operate, Handler: handle(n.deleteToken),
 		ID: "revokeJoinToken", Summary: "Revoke a token with which nodes join",
 		Params: route.Params{route.Path("id", "The token.")},

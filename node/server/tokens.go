@@ -18,7 +18,7 @@ import (
 func (n *Server) getTokens(*http.Request) (any, error) {
 	out := []api.Token{}
 	for _, t := range n.known.State().Tokens.All() {
-		out = append(out, api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By})
+		out = append(out, api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By, Systems: t.Systems})
 	}
 	slices.SortFunc(out, func(a, b api.Token) int { return a.Created.Compare(b.Created) })
 	return out, nil
@@ -33,6 +33,32 @@ func (n *Server) postToken(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return n.createJoinToken(r.Context(), req, nil)
+}
+
+// postDedicatedToken creates a token for workers that run and serve only some systems.
+func (n *Server) postDedicatedToken(r *http.Request) (any, error) {
+	req, err := decode[api.DedicatedTokenRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	const maxSystems = 100
+	if len(req.Systems) == 0 || len(req.Systems) > maxSystems {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a worker can be dedicated to between 1 and %d systems", maxSystems)}
+	}
+	for _, system := range req.Systems {
+		if err := checkSystem(system); err != nil {
+			return nil, err
+		}
+	}
+	if n.known.State().Version < state.DedicatedWorkerVersion {
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support dedicated workers", Hint: "Upgrade every node first; isonomia members shows their versions."}
+	}
+	systems := slices.Compact(slices.Sorted(slices.Values(req.Systems)))
+	return n.createJoinToken(r.Context(), api.TokenRequest{Role: state.RoleWorker, Uses: req.Uses, TTL: req.TTL, By: req.By}, systems)
+}
+
+func (n *Server) createJoinToken(ctx context.Context, req api.TokenRequest, systems []string) (any, error) {
 	req.Role, req.Uses, req.TTL = cmp.Or(req.Role, state.RoleManager), cmp.Or(req.Uses, 1), cmp.Or(req.TTL, time.Hour)
 	if req.Role == formerManagerRole {
 		req.Role = state.RoleManager
@@ -43,7 +69,7 @@ func (n *Server) postToken(r *http.Request) (any, error) {
 	if req.Role == state.RoleWorker && n.known.State().Version < 3 {
 		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster runs an older release that does not support worker nodes", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
-	return n.createToken(r.Context(), state.Token{Role: req.Role, UsesLeft: req.Uses, By: access.Asker(r.Context(), req.By)}, req.TTL)
+	return n.createToken(ctx, state.Token{Role: req.Role, Systems: systems, UsesLeft: req.Uses, By: access.Asker(ctx, req.By)}, req.TTL)
 }
 
 func checkToken(req api.TokenRequest) error {

@@ -61,7 +61,7 @@ func (n *Server) takenPorts(ctx context.Context, s *state.State, p plan.Plan) (w
 	needsTLS := map[string]bool{} // by the id of each serving node
 	for _, id := range presentNodes(s) {
 		for _, in := range p.Ingresses {
-			if in.ServedBy(s.Nodes.At(id)) {
+			if s.Nodes.At(id).Serves(p.System, in) {
 				needsTLS[id] = needsTLS[id] || in.TLS.Mode != state.TLSOff
 			}
 		}

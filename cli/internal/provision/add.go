@@ -19,6 +19,7 @@ import (
 type AddOptions struct {
 	Options
 	Role    string   // of the nodes that join
+	Systems []string // to which workers that join are dedicated
 	Ignore  []string // codes of checks that may fail
 	Person  string   // name for the login to a new cluster
 	KeyFile string   // for its recovery key; "": in Dir
@@ -250,7 +251,7 @@ func (a *adding) setUp(ctx context.Context, m *machine) (err error) {
 	req := Request{Op: OpSetUp, Steps: m.steps}
 	var token api.TokenCreated
 	if slices.Contains(m.steps, StepJoin) {
-		if token, err = a.Client.CreateToken(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout}); err != nil {
+		if token, err = a.Client.CreateTokenFor(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout}, a.opts.Systems); err != nil {
 			return err
 		}
 		req.Token, req.Peers = token.Token, a.managers()

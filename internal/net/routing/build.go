@@ -53,7 +53,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	}
 	for id, n := range s.Nodes.All() {
 		if id != local.Node && s.IsMember(id) {
-			b.table.Peers[id] = Peer{Name: n.Name, Down: n.Down}
+			b.table.Peers[id] = Peer{Name: n.Name, Down: n.Down, Systems: n.Systems}
 		}
 		if n.Down {
 			b.down = append(b.down, id)

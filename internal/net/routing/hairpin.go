@@ -20,7 +20,7 @@ func (b *builder) addHairpins() {
 			if len(hosts) == 0 {
 				continue
 			}
-			if address, ok := b.nearestEntrance(in); ok {
+			if address, ok := b.nearestEntrance(system, in); ok {
 				for _, host := range hosts {
 					b.table.Hairpins = append(b.table.Hairpins, Name{Address: address, System: system, Short: []string{host}})
 				}
@@ -46,13 +46,13 @@ func (b *builder) needsHairpin(in state.Ingress, host string) bool {
 }
 
 // nearestEntrance returns an IPv4 address at which an ingress answers on the usual ports: this node's, or else another's.
-func (b *builder) nearestEntrance(in state.Ingress) (netip.Addr, bool) {
+func (b *builder) nearestEntrance(system string, in state.Ingress) (netip.Addr, bool) {
 	var own, others []netip.Addr
 	for id, n := range b.s.Nodes.Refs("") {
 		report := b.s.Entrances.At(id)
 		hindered := slices.ContainsFunc(report.Obstacles, func(o state.Obstacle) bool { return o.Host == "" })
 		switch {
-		case !b.s.IsMember(id) || !in.ServedBy(*n) || hindered:
+		case !b.s.IsMember(id) || !n.Serves(system, in) || hindered:
 		case id != b.local.Node:
 			if !n.Down && cmp.Or(report.HTTPPort, state.HTTPPort) == state.HTTPPort {
 				others = append(others, b.addresses(n.Host)...)

@@ -106,7 +106,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 	for _, sys := range s.Systems.All() {
 		reserved := authHeaders(sys)
 		for _, in := range sys.Ingresses() {
-			if !in.ServedBy(s.Nodes.At(self)) {
+			if !s.Nodes.At(self).Serves(sys.Name, in) {
 				continue
 			}
 			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: networks(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,

@@ -40,6 +40,13 @@ type Peer struct {
 	Addresses []string `json:"addresses,omitempty"`
 	// Unreachable says that it answers neither on the mesh nor by TCP. The agent adds that, too.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Systems are those of a dedicated worker, which may connect only where their services may; none = it may connect everywhere.
+	Systems []string `json:"systems,omitempty"`
+}
+
+// MayUse reports whether the member may open connections to this node's instances of a route.
+func (p Peer) MayUse(r Route) bool {
+	return len(p.Systems) == 0 || slices.ContainsFunc(p.Systems, r.Systems.Admit)
 }
 
 // Target names a port of a service, in the same way on every node.

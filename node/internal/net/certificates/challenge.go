@@ -113,7 +113,7 @@ func (j *job) awaitNodes(ctx context.Context) (ready int, lacking []string) {
 	s := j.cfg.Known()
 	var serving []string
 	for id, n := range s.Nodes.All() {
-		if j.Need.Ingress.ServedBy(n) && !n.Left {
+		if n.Serves(j.Need.System, j.Need.Ingress) && !n.Left {
 			serving = append(serving, id)
 		}
 	}

@@ -78,7 +78,9 @@ func (j *job) dnsFault(ctx context.Context, addresses []netip.Addr) string {
 		return fmt.Sprintf("%s points to %s, which is not a public address", j.host, addresses[0])
 	}
 	for _, n := range j.s.Nodes.All() {
-		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return a.String() == n.Host && j.Need.Ingress.ServedBy(n) && !n.Left })
+		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool {
+			return a.String() == n.Host && n.Serves(j.Need.System, j.Need.Ingress) && !n.Left
+		})
 	}
 	if len(addresses) == 0 {
 		return ""

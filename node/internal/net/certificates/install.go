@@ -103,7 +103,7 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 	}
 	next := &held{Epoch: s.Cluster.Epoch, Index: s.Index, Hosts: map[string]routing.Certificate{}}
 	var challenges []routing.Challenge
-	if slices.ContainsFunc(serving.KeptHosts(s), func(k serving.Kept) bool { return k.Ingress.ServedBy(s.Nodes.At(m.cfg.Node)) }) {
+	if slices.ContainsFunc(serving.KeptHosts(s), func(k serving.Kept) bool { return s.Nodes.At(m.cfg.Node).Serves(k.System, k.Ingress) }) {
 		challenges = append(challenges, routing.NodeBeacon(s, m.cfg.Node))
 	}
 	needs := servedBy(s, m.cfg.Node)
@@ -134,7 +134,7 @@ func keepUnderWildcards(s *state.State, node string, had, next map[string]routin
 	for host, c := range had {
 		wildcard := needs[state.Wildcard(host)]
 		if needs[host].Host == "" && wildcard.Host != "" && next[wildcard.Host].Chain == "" &&
-			wildcard.System == s.Certificates.At(host).System && wildcard.Ingress.ServedBy(s.Nodes.At(node)) {
+			wildcard.System == s.Certificates.At(host).System && s.Nodes.At(node).Serves(wildcard.System, wildcard.Ingress) {
 			next[host] = c
 		}
 	}
@@ -230,7 +230,7 @@ func servedBy(s *state.State, node string) map[string]plan.CertificateNeed {
 	needs := plan.CertificateNeeds(s)
 	n, member := s.Nodes.Get(node)
 	maps.DeleteFunc(needs, func(host string, need plan.CertificateNeed) bool {
-		return !member || n.Left || !need.Ingress.ServedBy(n) || s.Certificates.At(host).System != need.System
+		return !member || n.Left || !n.Serves(need.System, need.Ingress) || s.Certificates.At(host).System != need.System
 	})
 	return needs
 }

@@ -357,6 +357,22 @@ func TestOnlyMembersGetThrough(t *testing.T) {
 	}
 }
 
+func TestDedicatedWorkerReachesOnlyWhatItsSystemsMay(t *testing.T) {
+	t.Parallel()
+	worker, b := newNode(t), newNode(t)
+	r := to(b.runs(greets("b")))
+	worker.set(r, b)
+	r.ID, r.Target = webRoute, web
+	for _, row := range []struct {
+		admitted routing.Systems
+		want     string
+	}{{nil, "b"}, {routing.Systems{web.System, "theirs"}, "b"}, {routing.Systems{web.System}, "reset"}} {
+		r.Systems = row.admitted
+		b.SetTable(routing.Table{Node: b.id, Routes: []routing.Route{r}, Peers: map[string]routing.Peer{worker.id: {Addresses: []string{worker.address}, Systems: []string{"theirs"}}}})
+		worker.reaches(row.want)
+	}
+}
+
 func TestSilentConnectionsDoNotKeepMembersOut(t *testing.T) {
 	t.Parallel()
 	a, b := newNode(t), newNode(t)

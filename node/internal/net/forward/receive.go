@@ -169,6 +169,7 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
 	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
 		_, ok := t.upstream(req.Target, t.Node)
+		ok = ok && t.Peers[from].MayUse(t.byTarget[req.Target].Route)
 		return (ok || req.isForSyncer()) && req.Node == t.Node && t.member(from)
 	})
 	if t == nil {

@@ -48,7 +48,7 @@ func Serves(s *state.State, node string) bool {
 	n, member := s.Nodes.Get(node)
 	for _, sys := range s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
-			if member && !n.Left && in.ServedBy(n) {
+			if member && !n.Left && n.Serves(sys.Name, in) {
 				return true
 			}
 		}
