@@ -92,6 +92,8 @@ func TestPersonFromElsewhere(t *testing.T) {
 	all := strings.Join(record, "\n")
 	contains(t, all, "ann: deploy deploy: done", "ann: plan deploy: refused", "ann: deploy deploy: refused: ann is deployer of shop only, and has no access to other systems", "ann: tokens: refused: ann is deployer, and so may not operate the cluster", "people ann deployer: done")
 
+	keepsToHerSystem(t, c, n)
+
 	if err := n.RevokePerson(t.Context(), "ann"); err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +107,39 @@ func TestPersonFromElsewhere(t *testing.T) {
 	}
 	if _, err := enter("ann"); err == nil {
 		t.Error("she is in again")
+	}
+}
+
+// keepsToHerSystem checks that a deployer of shop gets nothing of others, even with the digest of a plan that an admin has made.
+func keepsToHerSystem(t *testing.T, ann *api.Client, admin *testNode) {
+	t.Helper()
+	deploy := func(c *api.Client, system, model string) (warnings []string, err error) {
+		req := api.PlanRequest{Kind: "deploy", System: system, Files: map[string][]byte{"services.hcl": []byte(`service "db" { type = "sqlite-database" }` + "\n" + model)}}
+		plan, err := admin.Plan(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = c.Deploy(t.Context(), api.DeployRequest{PlanRequest: req, Proposal: fmt.Sprint(system, plan.Base), Base: plan.Base, Digest: plan.Digest})
+		return plan.Warnings, err
+	}
+	as := func(user string) string {
+		return fmt.Sprintf("service \"job\" {\n type = \"job\"\n schedule = \"0 0 29 2 *\"\n run {\n command = [\"true\"]\n user = %q\n}\n}\n", user)
+	}
+	if _, err := deploy(admin.Client, "other", as("nobody")); err != nil {
+		t.Fatal(err)
+	}
+	for user, want := range map[string]string{"nobody": "belongs to a system that you may not deploy", "root": "has full control", "no-such-account": "belong to the admins"} {
+		if _, err := deploy(ann, "shop", as(user)); api.CodeOf(err) != api.CodeDenied || !strings.Contains(err.Error(), want) {
+			t.Errorf("as %s: %v", user, err)
+		}
+	}
+	warnings, err := deploy(admin.Client, "shop", as("nobody"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	contains(t, strings.Join(warnings, "\n"), "the account nobody is shared with other")
+	if _, err := deploy(ann, "shop", as("nobody")+"# changed"); err != nil {
+		t.Errorf("she cannot deploy what an admin has deployed: %v", err)
 	}
 }
 

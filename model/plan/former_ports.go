@@ -162,8 +162,13 @@ func (p *Plan) tellRelays(s *state.State, wanted specs) (warnings []string) {
 	return warnings
 }
 
-// tellFormerPorts warns of the former ports that a plan gives to another service or to an ingress.
-func (p *Plan) tellFormerPorts(s *state.State) (warnings []string) {
+// takenPort is a former port that a plan gives to another service or to an ingress.
+type takenPort struct {
+	FormerPort
+	taker string
+}
+
+func (p *Plan) takenFormerPorts(s *state.State) (all []takenPort) {
 	for _, former := range FormerPorts(s, "") {
 		taker := ""
 		if by, taken := state.IngressAt(s, p.System, p.Ingresses, former.Reservation); taken {
@@ -176,9 +181,17 @@ func (p *Plan) tellFormerPorts(s *state.State) (warnings []string) {
 			}
 		}
 		if taker != "" {
-			warnings = append(warnings, fmt.Sprintf("port %d on %s still forwards to %s of system %s, which used to run on that node, and will lead to %s instead; to keep the forwarding, choose another port number or node",
-				former.Number, s.NodeName(former.Node), former.Service, former.System, taker))
+			all = append(all, takenPort{former, taker})
 		}
+	}
+	return all
+}
+
+// tellFormerPorts warns of the former ports that a plan gives to another service or to an ingress.
+func (p *Plan) tellFormerPorts(s *state.State) (warnings []string) {
+	for _, former := range p.takenFormerPorts(s) {
+		warnings = append(warnings, fmt.Sprintf("port %d on %s still forwards to %s of system %s, which used to run on that node, and will lead to %s instead; to keep the forwarding, choose another port number or node",
+			former.Number, s.NodeName(former.Node), former.Service, former.System, former.taker))
 	}
 	return warnings
 }

@@ -79,7 +79,7 @@ func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
 			continue
 		}
 		if why := rights.Announced(c.in.State.Nodes.At(r.Node).Attributes).Refusal(rights.Of(r.Spec)); why != "" && len(owners) > 0 {
-			// Placement lets a service stay on a node whatever that allows.
+			// Placement lets a service keep the rights that it has on a node, but the node would refuse the restart.
 			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start the agent of that node with the flag shown.")
 			return
 		}

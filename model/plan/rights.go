@@ -22,13 +22,23 @@ func asks(s *config.Service) (a rights.Asked, ok bool) {
 	return a, a.Root || len(a.Capabilities)+len(a.Mounts) > 0
 }
 
-// deniedRights returns why a node does not give a service the rights that it asks for; "" if it does, or has the service already.
+// deniedRights returns why a node does not give a service the rights that it asks for; "" if it does. A service keeps the rights
+// that it already has on its node, because the node's owner may have withdrawn them while the service was running.
 func (in Compose) deniedRights(s *config.Service, asked rights.Asked, node string) string {
-	why := rights.Announced(in.State.Nodes.At(node).Attributes).Refusal(asked)
-	if why != "" && in.isThere(s, node) {
+	allowed := rights.Announced(in.State.Nodes.At(node).Attributes)
+	why := allowed.Refusal(asked)
+	if why == "" || !in.isThere(s, node) {
+		return why
+	}
+	if in.Adapt {
 		return ""
 	}
-	return why
+	for _, r := range in.State.ServiceInstances(in.System, s.Name) {
+		if r.Node == node {
+			asked = asked.Without(rights.Of(r.Spec))
+		}
+	}
+	return allowed.Refusal(asked)
 }
 
 // checkRights refuses an instance whose settings ask for more than its node allows.

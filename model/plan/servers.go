@@ -95,7 +95,7 @@ func (c *composer) serverOn(s *config.Service, id string) (_ Server, known bool)
 		return Server{}, false
 	}
 	settings := plain(c.info[id].Containers[s.Type])
-	scope := config.Scope{Node: c.info[id].Name, Service: s.Name, NodeAttrs: c.attributes(id), Secrets: c.secrets, Budget: &config.Budget{}, Edition: c.in.Model.Edition}
+	scope := c.scopeWithoutPlacement(s, id)
 	for _, name := range state.SortedKeys(s.Settings) {
 		value, diags := config.EvalString(s.Settings[name], scope)
 		if diags.HasErrors() && isPlace(name) {
@@ -104,6 +104,11 @@ func (c *composer) serverOn(s *config.Service, id string) (_ Server, known bool)
 		settings[name] = value
 	}
 	return Server{c.in.System, s.Type, settings}, true
+}
+
+// scopeWithoutPlacement has the values that are known for a service on a node before any service is placed.
+func (c *composer) scopeWithoutPlacement(s *config.Service, id string) config.Scope {
+	return config.Scope{Node: c.info[id].Name, Service: s.Name, NodeAttrs: c.attributes(id), Secrets: c.secrets, Budget: &config.Budget{}, Edition: c.in.Model.Edition}
 }
 
 // ArrivesFrom returns the product and version of the server whose data a node must load to run a component. It is "" if the

@@ -88,6 +88,22 @@ func Of(s state.Spec) Asked {
 	return a
 }
 
+// Without returns the rights that are asked for in addition to those that a service has.
+func (a Asked) Without(has Asked) Asked {
+	if a.Link == has.Link {
+		a.Link = ""
+	}
+	a.Root = a.Root && !has.Root
+	a.Capabilities = without(a.Capabilities, has.Capabilities)
+	a.Mounts = without(a.Mounts, has.Mounts)
+	a.Owners = without(a.Owners, has.Owners)
+	return a
+}
+
+func without[T comparable](all, except []T) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return slices.Contains(except, v) })
+}
+
 // Gains describes the capabilities and mounts for a plan; "" if there are none.
 func (a Asked) Gains() string {
 	var parts []string

@@ -130,6 +130,13 @@ func MaySeeAll(ctx context.Context, s *state.State) bool {
 	return MaySee(ctx, s, "") && len(p.Systems) == 0
 }
 
+// IsAdmin reports whether the caller is an admin, or is not a user at all. The routes' own rights limit nodes and local callers.
+func IsAdmin(ctx context.Context, s *state.State) bool {
+	person := callerOf(ctx).person
+	p, _ := s.Principal(person)
+	return person == "" || p.Role == state.RoleAdmin
+}
+
 // Protect wraps a handler so that it serves only callers with the right needs. They must have it for the system that the
 // request names, unless the route is of no system.
 func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) http.HandlerFunc {

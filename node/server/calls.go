@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -49,6 +50,7 @@ var (
 var (
 	callForecast         = rpc.Call[map[string]budget.Allowance, map[string]budget.Forecast]{Pattern: "POST /forecast", From: rpc.Managers, Idempotent: true}
 	callPaths            = rpc.Call[[]string, map[string]plan.PathFacts]{Pattern: "POST /paths", From: rpc.Managers, Idempotent: true}
+	callAccounts         = rpc.Call[struct{}, []rights.Account]{Pattern: "POST /accounts", From: rpc.Managers, Idempotent: true}
 	callComponents       = rpc.Call[string, map[string]bool]{Pattern: "POST /components", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
 	callLoginDatabases   = rpc.Call[string, []string]{Pattern: "POST /databases-with-logins", From: rpc.Managers, Idempotent: true, Timeout: observePatience}

@@ -11,14 +11,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkNeighbours refuses a plan that would lead into a system for which the caller has no right.
-func checkNeighbours(ctx context.Context, s *state.State, p *plan.Plan) error {
-	foreign := func(system string) bool { return !access.MaySee(ctx, s, system) }
-	for _, j := range p.Joinings(s) {
-		if j.Owner != p.System && (foreign(j.Owner) || slices.ContainsFunc(j.Systems, foreign)) {
-			return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: the network %s belongs to a system that you may not deploy", j.Network),
-				Hint: "Ask a user who may deploy all systems on that network to run this deployment once."}
+// checkNewUses refuses a change in which a system starts to use what belongs to others, unless the caller may use that. It warns
+// of what the system will share.
+func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) error {
+	model := u.model
+	if model == nil { // a rollback
+		target, _ := s.Intent(u.plan.System, u.draft.Target)
+		stored, diags := plan.StoredModel(ParseModel, s, target)
+		if diags.HasErrors() {
+			return invalid(diags, target.Source)
+		}
+		model = stored
+	}
+	uses := u.plan.NewUses(s, model, u.draft.Excluded)
+	if err := checkNeighbours(ctx, s, uses); err != nil {
+		return err
+	}
+	if err := n.checkLoginAccounts(ctx, s, &u.plan, uses); err != nil {
+		return err
+	}
+	for _, use := range uses {
+		if warning := use.Warning(); warning != "" {
+			u.plan.Warnings = append(u.plan.Warnings, warning)
 		}
 	}
 	return nil
+}
+
+// checkNeighbours refuses uses that would lead into a system for which the caller has no right.
+func checkNeighbours(ctx context.Context, s *state.State, uses []plan.NewUse) error {
+	isForeign := func(system string) bool { return !access.MaySee(ctx, s, system) }
+	for _, use := range uses {
+		if use.ReachesAll != "" && !access.MaySeeAll(ctx, s) {
+			return refuseUse(fmt.Sprintf("%s %s", use, use.ReachesAll), "a user who may deploy all systems")
+		}
+		if i := slices.IndexFunc(use.Systems, isForeign); i >= 0 {
+			return refuseUse(fmt.Sprintf("%s belongs to a system that you may not deploy, %s, or overlaps with what that system uses", use, use.Systems[i]), "a user who may deploy both systems")
+		}
+	}
+	return nil
+}
+
+func refuseUse(why, who string) error {
+	return &api.Error{Code: api.CodeDenied, Message: "refused: " + why,
+		Hint: fmt.Sprintf("Leave that out, or ask %s to run this deployment once. After that you can deploy it yourself.", who)}
 }

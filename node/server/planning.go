@@ -54,7 +54,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		err = n.checkEvicted(ctx, s, &u)
 	}
 	if err == nil {
-		err = n.checkPlan(r.Context(), s, req, &u.plan)
+		err = n.checkPlan(r.Context(), s, req, &u)
 	}
 	if err != nil {
 		return nil, err

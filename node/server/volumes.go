@@ -21,9 +21,10 @@ import (
 )
 
 // checkPlan refuses a plan for what composing cannot know: who asks, and what the nodes have on their disks.
-func (n *deploys) checkPlan(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+func (n *deploys) checkPlan(ctx context.Context, s *state.State, req api.PlanRequest, u *change) error {
+	p := &u.plan
 	if kind := cmp.Or(req.Kind, state.KindDeploy); kind == state.KindDeploy || kind == state.KindRollback {
-		if err := checkNeighbours(ctx, s, p); err != nil {
+		if err := n.checkNewUses(ctx, s, u); err != nil {
 			return err
 		}
 	}
@@ -82,7 +83,7 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 // AbandonVolumes, or while a volume was empty. The leader does not check, since it may lack the packages.
 func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
 	system, kind := systemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
-	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.fsm.State(), system), !access.MaySeeAll(ctx, n.fsm.State())
+	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.fsm.State(), system), !access.IsAdmin(ctx, n.fsm.State())
 	if kind != state.KindDeploy && kind != state.KindRollback || !mayLoseData && !limited {
 		return nil
 	}
@@ -99,7 +100,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 	if err != nil {
 		return err
 	}
-	return n.checkPlan(ctx, s, req.PlanRequest, &u.plan)
+	return n.checkPlan(ctx, s, req.PlanRequest, &u)
 }
 
 func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {

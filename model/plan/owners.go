@@ -1,0 +1,244 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// This file has the one rule for what belongs to others: to newly use a thing that another system uses, a person must be allowed
+// to deploy that system. A system keeps what it already has.
+
+// NewUse is something that a plan's system starts to use, with the systems whose data or traffic that gives access to.
+type NewUse struct {
+	Use
+	Systems []string // sorted
+	// ReachesAll is the reason why the use can give access to any system; "" if it cannot.
+	ReachesAll string
+}
+
+// NewUses returns what the plan's system would use and has not used so far. model is the plan's model.
+func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (all []NewUse) {
+	for _, j := range p.Joinings(s) {
+		if j.Owner == p.System {
+			continue
+		}
+		use := NewUse{Use: Use{Kind: UseNetwork, Name: j.Network}, Systems: j.Systems}
+		if j.Owner != "" {
+			use.Systems = slices.Compact(slices.Sorted(slices.Values(append(use.Systems, j.Owner))))
+		}
+		all = append(all, use)
+	}
+	for _, taken := range p.takenFormerPorts(s) {
+		if taken.System != p.System {
+			all = append(all, NewUse{Use: Use{Kind: UsePort, Name: fmt.Sprintf("%d on %s", taken.Number, s.NodeName(taken.Node))}, Systems: []string{taken.System}})
+		}
+	}
+	wanted := Compose{State: s, System: p.System, Model: model, Excluded: excluded, Adapt: true}.composer().uses()
+	for _, r := range p.Added {
+		wanted = append(wanted, usesOfInstance(r)...)
+	}
+	wanted = withoutPresentUses(s, p.System, distinctUses(wanted))
+	if len(wanted) == 0 {
+		return all
+	}
+	others := usesOfOthers(s, p.System)
+	for _, use := range wanted {
+		all = append(all, NewUse{Use: use, Systems: ownersOf(use, others), ReachesAll: reachesAll(s, use)})
+	}
+	return all
+}
+
+// Warning says with which systems a use is shared; "" if there are none, or if the plan has a warning of its own for that kind.
+func (u NewUse) Warning() string {
+	toldByPlan := u.Kind == UseNetwork || u.Kind == UsePort || u.Kind == UseHost && !strings.HasPrefix(u.Name, "*.")
+	if len(u.Systems) == 0 || toldByPlan {
+		return ""
+	}
+	if u.Kind == UseHost {
+		return fmt.Sprintf("%s covers host names of %s, and its certificate is valid for those names too", u, shortList(u.Systems))
+	}
+	return fmt.Sprintf("%s is shared with %s: whoever may deploy one of these systems can reach what the others keep there", u, shortList(u.Systems))
+}
+
+// firstContainerID is the lowest user id on a node that stands for a user inside a container.
+const firstContainerID = 1 << 30
+
+func usesOfInstance(r state.InstanceSpec) []Use {
+	uses := usesOfSpec(r.Spec, r.Server() != "")
+	if r.Spec.UID >= firstContainerID {
+		uses = append(uses, Use{Kind: UseUserID, Name: fmt.Sprint(firstContainerID, " and above")})
+	}
+	return uses
+}
+
+func distinctUses(uses []Use) []Use {
+	seen := map[Use]bool{}
+	uses = slices.DeleteFunc(uses, func(u Use) bool {
+		isRepeated := seen[u]
+		seen[u] = true
+		return isRepeated
+	})
+	slices.SortStableFunc(uses, func(a, b Use) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	return uses
+}
+
+// withoutPresentUses removes what a system already has. That is what its instances use, and what the models use that it has
+// deployed since its last successful deployment, including that one. So a system keeps its uses while it is undeployed.
+func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
+	remove := func(present []Use) {
+		present = distinctUses(present)
+		wanted = slices.DeleteFunc(wanted, func(u Use) bool { return slices.ContainsFunc(present, func(has Use) bool { return has.includes(u) }) })
+	}
+	present := usesOfIngresses(s.Systems.At(system).AllIngresses())
+	for r := range s.SystemRefs(system) {
+		present = append(present, usesOfInstance(r.InstanceSpec)...)
+	}
+	remove(present)
+	for number := s.Systems.At(system).Intent; len(wanted) > 0; number-- {
+		in, isKept := s.Intent(system, number)
+		if !isKept {
+			break
+		}
+		if m, diags := StoredModel(config.ParseKnown, s, in); !diags.HasErrors() {
+			remove(composeParsed(s, in, m).composer().uses())
+		}
+		if in.Outcome == state.Settled && in.Kind != state.KindUndeploy {
+			break
+		}
+	}
+	return wanted
+}
+
+// usesOfOthers returns the uses of all other systems, by system. The instances of earlier generations count too, because their
+// files and databases are still on the nodes.
+func usesOfOthers(s *state.State, system string) map[string][]Use {
+	others := map[string][]Use{}
+	for _, r := range s.Instances.Refs("") {
+		others[r.System] = append(others[r.System], usesOfInstance(r.InstanceSpec)...)
+	}
+	for _, r := range s.Specs.Refs("") {
+		others[r.System] = append(others[r.System], usesOfInstance(*r)...)
+	}
+	for name, sys := range s.Systems.Refs("") {
+		others[name] = append(others[name], usesOfIngresses(sys.AllIngresses())...)
+	}
+	for host, certificate := range s.Certificates.Refs("") { // a certificate outlasts an undeployment
+		others[certificate.System] = append(others[certificate.System], Use{Kind: UseHost, Name: host})
+	}
+	delete(others, system)
+	delete(others, "")
+	return others
+}
+
+func ownersOf(use Use, others map[string][]Use) (systems []string) {
+	for _, system := range state.SortedKeys(others) {
+		if slices.ContainsFunc(others[system], use.overlaps) {
+			systems = append(systems, system)
+		}
+	}
+	return systems
+}
+
+// publicPaths have facts of the machine and its programs, which belong to no system that reads them.
+var publicPaths = []string{"/etc/localtime", "/etc/timezone", "/etc/os-release", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/etc/machine-id",
+	"/etc/passwd", "/etc/group", "/etc/ssl/certs", "/usr/share", "/usr/lib", "/usr/bin", "/lib/modules", "/sys"}
+
+// overlaps reports whether u gives access to what another system has through theirs.
+func (u Use) overlaps(theirs Use) bool {
+	if u.Kind != theirs.Kind {
+		return false
+	}
+	switch u.Kind {
+	case UsePath:
+		// A monitoring system that reads the whole machine does not own it.
+		isObserver := theirs.Name == "/" || isWithin(theirs.Name, publicPaths...) && (theirs.ReadOnly || u.ReadOnly)
+		return !isObserver && (isWithin(u.Name, theirs.Name) || isWithin(theirs.Name, u.Name))
+	case UseHost:
+		return u.Name == theirs.Name || state.Wildcard(u.Name) == theirs.Name || state.Wildcard(theirs.Name) == u.Name
+	case UseAccount:
+		return u.Name == theirs.Name && u.Name != rootAccount
+	case UseServer, UseUpstream:
+		return u.Name == theirs.Name
+	default: // a forward_auth server is meant to be shared, and reachesAll covers the other kinds
+		return false
+	}
+}
+
+// harmlessCapability is the only one that gives a process no power over other processes, their files or their traffic.
+const harmlessCapability = "NET_BIND_SERVICE"
+
+// reachesAll returns why a use can give access to any system; "" if it cannot.
+func reachesAll(s *state.State, u Use) string {
+	switch {
+	case u.Kind == UseAccount && u.Name == rootAccount:
+		return "has full control of a node"
+	case u.Kind == UseCapability && u.Name != harmlessCapability:
+		return "applies to the whole node, because the service is not a container"
+	case u.Kind == UseUserID:
+		return "is reserved for the users inside containers"
+	case u.Kind == UseSocket:
+		return "is not the socket of the node's own server, and can lead to the database of any system"
+	case u.Kind == UseSetting:
+		return "depends on a secret or on another service, and can name what belongs to any system"
+	case (u.Kind == UseUpstream || u.Kind == UseLogin) && isOnNode(s, u.Name):
+		return "is on a node, where the ingress can reach the closed ports of all systems"
+	case u.Kind == UsePath && exposesAllSystems(s, u.Name):
+		return "contains or is part of a directory with the processes or the data of all systems"
+	}
+	return ""
+}
+
+func exposesAllSystems(s *state.State, name string) bool {
+	dirs := []string{"/proc", "/dev/shm", runtimePrefix}
+	for _, n := range s.Nodes.Refs("") {
+		if dir := n.Attributes[state.DataAttribute]; dir != "" {
+			dirs = append(dirs, canonicalPath(dir))
+		}
+	}
+	return strings.HasPrefix(name, runtimePrefix) || slices.ContainsFunc(dirs, func(dir string) bool { return isWithin(name, dir) || isWithin(dir, name) })
+}
+
+// runtimePrefix begins the names of the directories with the sockets, containers and decrypted secrets of all systems.
+const runtimePrefix = "/run/isonomia"
+
+// MachineAccounts are the accounts of a node. Known is false if the node did not answer.
+type MachineAccounts struct {
+	Node     string
+	Known    bool
+	Accounts []rights.Account
+}
+
+// NeedsAdmin returns how a new use may lead into a login account of a machine; "" if it cannot. mayBeRoot says that the deployer
+// may run services as root where a node allows that, in which case no account of such a node gives the deployer more.
+func (p *Plan) NeedsAdmin(s *state.State, use Use, machines []MachineAccounts, mayBeRoot bool) string {
+	isAccount := use.Kind == UseAccount && use.Name != rootAccount // root has the flag --allow-root
+	exists, isGuarded := false, false
+	for _, m := range machines {
+		i := slices.IndexFunc(m.Accounts, func(a rights.Account) bool { return a.Name == use.Name })
+		exists = exists || i >= 0
+		if mayBeRoot && rights.Announced(s.Nodes.At(m.Node).Attributes).Root {
+			continue
+		}
+		isGuarded = true
+		getsInstance := slices.ContainsFunc(p.Added, func(r state.InstanceSpec) bool { return r.Node == m.Node })
+		exposed := slices.IndexFunc(m.Accounts, func(a rights.Account) bool { return a.IsExposedBy(use.Name) })
+		switch node := s.NodeName(m.Node); {
+		case isAccount && !m.Known && getsInstance:
+			return fmt.Sprintf("%s may be a login account on %s, which does not answer or runs an older release", use, node)
+		case isAccount && i >= 0 && m.Accounts[i].IsLogin():
+			return fmt.Sprintf("%s is a login account on %s", use, node)
+		case use.Kind == UsePath && exposed >= 0:
+			return fmt.Sprintf("%s gives access to the home directory of %s on %s", use, m.Accounts[exposed].Name, node)
+		}
+	}
+	if isAccount && isGuarded && !exists { // a machine that joins later may have a login account of that name
+		return fmt.Sprintf("%s does not exist on any node yet, so it may turn out to be a login account", use)
+	}
+	return ""
+}

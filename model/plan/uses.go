@@ -1,0 +1,205 @@
+package plan
+
+import (
+	"net"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// This file lists what a system uses outside of itself. owners.go decides to whom each of those things belongs.
+
+// UseKind is a kind of thing that exists outside of a system. Its text precedes the thing's name in messages.
+type UseKind string
+
+// Kinds of uses.
+const (
+	UseNetwork    UseKind = "the network"
+	UsePath       UseKind = "the path"
+	UseAccount    UseKind = "the account"
+	UseCapability UseKind = "the capability"
+	UseUserID     UseKind = "the range of user ids"
+	UseServer     UseKind = "the node's database server for"
+	UseSocket     UseKind = "the database socket"
+	UseHost       UseKind = "the host name"
+	UseUpstream   UseKind = "the upstream server"
+	UseLogin      UseKind = "the forward_auth server"
+	UsePort       UseKind = "the port"
+	// UseSetting is a setting that names a path, a socket or an account, and whose value is not known for every node.
+	UseSetting UseKind = "the computed value of"
+)
+
+// Use is something outside of a system that a service or an ingress of the system uses.
+type Use struct {
+	Kind     UseKind
+	Name     string
+	ReadOnly bool // for a path
+}
+
+func (u Use) String() string { return string(u.Kind) + " " + u.Name }
+
+// includes reports whether a system that has u gains nothing from other.
+func (u Use) includes(other Use) bool {
+	if u.Kind == UsePath && other.Kind == UsePath {
+		return isWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
+	}
+	return u == other
+}
+
+func isWithin(name string, dirs ...string) bool { return rights.Mount{From: name}.Within(dirs...) }
+
+const rootAccount = "root"
+
+// serverSettings are the settings with which a type of database reaches a server that Isonomia does not run.
+var serverSettings = map[string]struct{ account, socket types.Setting }{
+	types.PostgreSQL: {types.PostgreSQLUsername, types.PostgreSQLRuntimeDir},
+	types.MySQL:      {types.MySQLUsername, types.MySQLSocket},
+}
+
+// outwardSettings returns the settings of a type that usesOfSpec reads.
+func outwardSettings(typ string) []types.Setting {
+	switch typ {
+	case types.PostgreSQL:
+		return []types.Setting{types.PostgreSQLUsername, types.PostgreSQLRuntimeDir, types.PostgreSQLPort}
+	case types.MySQL:
+		return []types.Setting{types.MySQLUsername, types.MySQLSocket, types.MySQLPrograms}
+	case types.Fileset:
+		return []types.Setting{types.FilesetTargetDir}
+	case types.Package:
+		return []types.Setting{types.PackageTargetDir}
+	}
+	return nil
+}
+
+// usesOfSpec returns what an instance uses on its node. carried says that it is a database in a server of its own system.
+func usesOfSpec(spec state.Spec, carried bool) (uses []Use) {
+	if carried {
+		return nil
+	}
+	add := func(kind UseKind, name string) { uses = append(uses, Use{Kind: kind, Name: name}) }
+	for _, setting := range outwardSettings(spec.Type) {
+		if value := setting.In(spec.Settings); len(state.SecretsIn(value)) > 0 { // a secret gets a new value without a plan
+			add(UseSetting, setting.String())
+		}
+	}
+	asked := rights.Of(spec)
+	for _, m := range asked.Mounts {
+		uses = append(uses, Use{Kind: UsePath, Name: canonicalPath(m.From), ReadOnly: m.ReadOnly})
+	}
+	if asked.Link != "" {
+		add(UsePath, canonicalPath(asked.Link))
+	}
+	for _, name := range asked.Capabilities {
+		add(UseCapability, name)
+	}
+	if asked.Root {
+		add(UseAccount, rootAccount)
+	} else if spec.User != "" {
+		add(UseAccount, spec.User)
+	}
+	server, isDatabase := serverSettings[spec.Type]
+	if !isDatabase {
+		return uses
+	}
+	add(UseServer, spec.Type)
+	if account := server.account.In(spec.Settings); account != server.account.In(nil) {
+		add(UseAccount, account)
+	}
+	if socket := server.socket.In(spec.Settings); canonicalPath(socket) != canonicalPath(server.socket.In(nil)) {
+		add(UseSocket, socket)
+	}
+	if port := types.PostgreSQLPort.In(spec.Settings); strings.Contains(port, "/") { // the port is part of the socket's path
+		add(UseSocket, port)
+	}
+	return uses
+}
+
+// canonicalPath resolves the one symbolic link that all distributions have. A mount follows no other link.
+func canonicalPath(name string) string {
+	name = path.Clean(name)
+	if isWithin(name, "/var/run") {
+		return strings.TrimPrefix(name, "/var")
+	}
+	return name
+}
+
+func usesOfIngresses(ingresses []state.Ingress) (uses []Use) {
+	for _, in := range ingresses {
+		for _, host := range in.Hosts {
+			uses = append(uses, Use{Kind: UseHost, Name: host})
+		}
+		for _, p := range in.Paths {
+			if p.Upstream != "" {
+				uses = append(uses, Use{Kind: UseUpstream, Name: strings.ToLower(p.Upstream)})
+			}
+			if p.Auth != nil && p.Auth.Upstream != "" {
+				uses = append(uses, Use{Kind: UseLogin, Name: strings.ToLower(p.Auth.Upstream)})
+			}
+		}
+	}
+	return uses
+}
+
+// uses returns what the model could use on any node. A failover makes no plan that a person sees, so services without an
+// instance count, and so do the settings for nodes that a service is not on.
+func (c *composer) uses() []Use {
+	uses := usesOfIngresses(c.ingresses)
+	for _, s := range c.services {
+		spec := state.Spec{Type: s.Type}
+		if s.Run != nil {
+			spec.User, spec.Launch = s.Run.User, s.Run.Launch
+		}
+		if len(outwardSettings(s.Type)) == 0 || s.Carried {
+			uses = append(uses, usesOfSpec(spec, s.Carried)...)
+			continue
+		}
+		for _, id := range c.nodes {
+			var unknown []Use
+			spec.Settings, unknown = c.outwardValues(s, id)
+			uses = slices.Concat(uses, unknown, usesOfSpec(spec, false))
+		}
+	}
+	return uses
+}
+
+// outwardValues evaluates the outwardSettings of a service on a node. It also returns the settings that depend on other services.
+func (c *composer) outwardValues(s *config.Service, id string) (values map[string]string, unknown []Use) {
+	values = plain(c.info[id].Containers[s.Type])
+	for _, setting := range outwardSettings(s.Type) {
+		expression, isSet := s.Settings[setting.String()]
+		if !isSet {
+			continue
+		}
+		value, diags := config.EvalString(expression, c.scopeWithoutPlacement(s, id))
+		if diags.HasErrors() {
+			unknown = append(unknown, Use{Kind: UseSetting, Name: setting.String()})
+			continue
+		}
+		values[setting.String()] = value
+	}
+	return values, unknown
+}
+
+// isOnNode reports whether HOST:PORT is on one of the cluster's machines, as far as State knows.
+func isOnNode(s *state.State, address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, err := netip.ParseAddr(host)
+	if err == nil {
+		host = ip.Unmap().String()
+	}
+	if ip.IsLoopback() || ip.IsUnspecified() || host == "localhost" || s.Addresses.Has(host) {
+		return true
+	}
+	for id, n := range s.Nodes.Refs("") {
+		if strings.EqualFold(n.Host, host) || s.ListenHost(id) == host {
+			return true
+		}
+	}
+	return false
+}
