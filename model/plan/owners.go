@@ -43,13 +43,16 @@ func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (
 	for _, r := range p.Added {
 		wanted = append(wanted, usesOfInstance(r)...)
 	}
-	wanted = withoutPresentUses(s, p.System, distinctUses(wanted))
-	if len(wanted) == 0 {
+	wanted = distinctUses(wanted)
+	added := withoutPresentUses(s, p.System, slices.Clone(wanted))
+	if len(added) == 0 {
 		return all
 	}
-	others := usesOfOthers(s, p.System)
-	for _, use := range wanted {
-		all = append(all, NewUse{Use: use, Systems: ownersOf(use, others), ReachesAll: reachesAll(s, use)})
+	others := usesBySystem(s)
+	own := slices.Concat(wanted, others[p.System])
+	delete(others, p.System)
+	for _, use := range added {
+		all = append(all, NewUse{Use: use, Systems: ownersOf(use, others), ReachesAll: reachesAll(s, use, own)})
 	}
 	return all
 }
@@ -115,25 +118,24 @@ func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
 	return wanted
 }
 
-// usesOfOthers returns the uses of all other systems, by system. The instances of earlier generations count too, because their
+// usesBySystem returns the uses of all systems. The instances of earlier generations count too, because their
 // files and databases are still on the nodes.
-func usesOfOthers(s *state.State, system string) map[string][]Use {
-	others := map[string][]Use{}
+func usesBySystem(s *state.State) map[string][]Use {
+	uses := map[string][]Use{}
 	for _, r := range s.Instances.Refs("") {
-		others[r.System] = append(others[r.System], usesOfInstance(r.InstanceSpec)...)
+		uses[r.System] = append(uses[r.System], usesOfInstance(r.InstanceSpec)...)
 	}
 	for _, r := range s.Specs.Refs("") {
-		others[r.System] = append(others[r.System], usesOfInstance(*r)...)
+		uses[r.System] = append(uses[r.System], usesOfInstance(*r)...)
 	}
 	for name, sys := range s.Systems.Refs("") {
-		others[name] = append(others[name], usesOfIngresses(sys.AllIngresses())...)
+		uses[name] = append(uses[name], usesOfIngresses(sys.AllIngresses())...)
 	}
 	for host, certificate := range s.Certificates.Refs("") { // a certificate outlasts an undeployment
-		others[certificate.System] = append(others[certificate.System], Use{Kind: UseHost, Name: host})
+		uses[certificate.System] = append(uses[certificate.System], Use{Kind: UseHost, Name: host})
 	}
-	delete(others, system)
-	delete(others, "")
-	return others
+	delete(uses, "")
+	return uses
 }
 
 func ownersOf(use Use, others map[string][]Use) (systems []string) {
@@ -173,8 +175,11 @@ func (u Use) overlaps(theirs Use) bool {
 // harmlessCapability is the only one that gives a process no power over other processes, their files or their traffic.
 const harmlessCapability = "NET_BIND_SERVICE"
 
-// reachesAll returns why a use can give access to any system; "" if it cannot.
-func reachesAll(s *state.State, u Use) string {
+// reachesAll returns why a use can give access to any system; "" if it cannot. own are the other uses of the same system.
+func reachesAll(s *state.State, u Use, own []Use) string {
+	leadsThrough := func(o Use) bool {
+		return o.Kind == UsePath && !o.ReadOnly && o.Name != u.Name && isWithin(u.Name, o.Name)
+	}
 	switch {
 	case u.Kind == UseAccount && u.Name == rootAccount:
 		return "has full control of a node"
@@ -190,8 +195,30 @@ func reachesAll(s *state.State, u Use) string {
 		return "is on a node, where the ingress can reach the closed ports of all systems"
 	case u.Kind == UsePath && exposesAllSystems(s, u.Name):
 		return "contains or is part of a directory with the processes or the data of all systems"
+	case u.isMount() && needsAllowRoot(s, u):
+		return "is part of the operating system, and only --allow-root permits that mount"
+	case u.IsLink && slices.ContainsFunc(own, leadsThrough):
+		return "lies in a directory in which the system can put symbolic links to other places"
 	}
 	return ""
+}
+
+// systemDirs have the programs, settings and sockets of a machine. Whoever can change or read them can become its root.
+var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/opt", "/root", "/run", "/sbin", "/sys", "/usr", "/var"}
+
+// needsAllowRoot reports whether a mount is in one of systemDirs, and no node's owner has allowed that path by its name.
+func needsAllowRoot(s *state.State, mount Use) bool {
+	isHarmless := isWithin(mount.Name, "/var/www") || mount.ReadOnly && isWithin(mount.Name, publicPaths...)
+	if isHarmless || !isWithin(mount.Name, systemDirs...) {
+		return false
+	}
+	for _, n := range s.Nodes.Refs("") {
+		allowed := rights.Announced(n.Attributes)
+		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return isWithin(mount.Name, canonicalPath(dir)) }) {
+			return false
+		}
+	}
+	return true
 }
 
 func exposesAllSystems(s *state.State, name string) bool {

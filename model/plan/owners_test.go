@@ -24,7 +24,7 @@ func newAgency(t *testing.T, bob string) agency {
 	c := agency{newPGCluster(t, 2).Cluster, t}
 	c.Image = strings.Repeat("ab", 32)
 	c.Announce(state.AttrRuntime, "runc", "n1", "n2")
-	c.Announce(state.AttrAllows, "upstream:nas.lan,upstream:127.0.0.1,upstream:10.0.0.0/24", "n1", "n2")
+	c.Announce(state.AttrAllows, "/run/bob,upstream:nas.lan,upstream:127.0.0.1,upstream:10.0.0.0/24", "n1", "n2")
 	c.Must(state.SetSecret{System: "default", Name: "s", Version: state.SecretVersion{Number: 1, Box: []byte("box")}})
 	c.deployAs("bob", state.KindDeploy, bob)
 	return c
@@ -111,6 +111,8 @@ var sharingRules = map[string][]sharingCase{
 		{"", withHostPath("/data/n2/state/bob:/m"), "all"},
 		{"", withHostPath("/:/host:ro"), "all"},
 		{"", withHostPath("/run/isonomia-sockets:/s"), "all"},
+		{"", withHostPath("/etc/cron.d:/m"), "all"},
+		{"", withHostPath("/etc/passwd:/m"), "all"},
 		{"", withHostPath("/proc:/host/proc:ro"), "all"},
 	},
 	"run.user": {
@@ -146,6 +148,7 @@ var sharingRules = map[string][]sharingCase{
 		{"", siteWith("ann.test", `forward_auth = "http://10.0.0.2:8001/verify"`), "all"},
 	},
 	"setting.targetDir": {
+		{"", withHostPath("/srv/ann:/m") + strings.Replace(typeWith(types.Package, `targetDir = "/srv/ann/link/files"`), "app", "files", 1), "all"},
 		{withHostPath("/srv/media:/m"), typeWith(types.Package, `targetDir = "/srv/media/files"`), "bob"},
 		{typeWith(types.Fileset, `targetDir = "/var/www/shop"`), typeWith(types.Fileset, `targetDir = "/var/www/shop"`), "bob"},
 		{typeWith(types.Fileset, `targetDir = "/var/www/shop"`), typeWith(types.Fileset, `targetDir = "/var/www/blog"`), ""},

@@ -39,18 +39,21 @@ const (
 type Use struct {
 	Kind     UseKind
 	Name     string
-	ReadOnly bool // for a path
+	ReadOnly bool // for a path that is mounted
+	IsLink   bool // for a path at which the agent creates a link to a service's files
 }
 
 func (u Use) String() string { return string(u.Kind) + " " + u.Name }
 
 // includes reports whether a system that has u gains nothing from other.
 func (u Use) includes(other Use) bool {
-	if u.Kind == UsePath && other.Kind == UsePath {
+	if u.isMount() && other.isMount() {
 		return isWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
 	}
 	return u == other
 }
+
+func (u Use) isMount() bool { return u.Kind == UsePath && !u.IsLink }
 
 func isWithin(name string, dirs ...string) bool { return rights.Mount{From: name}.Within(dirs...) }
 
@@ -93,7 +96,7 @@ func usesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 		uses = append(uses, Use{Kind: UsePath, Name: canonicalPath(m.From), ReadOnly: m.ReadOnly})
 	}
 	if asked.Link != "" {
-		add(UsePath, canonicalPath(asked.Link))
+		uses = append(uses, Use{Kind: UsePath, Name: canonicalPath(asked.Link), IsLink: true})
 	}
 	for _, name := range asked.Capabilities {
 		add(UseCapability, name)
