@@ -69,13 +69,11 @@ func (u NewUse) Warning() string {
 	return fmt.Sprintf("%s is shared with %s: whoever may deploy one of these systems can reach what the others keep there", u, shortList(u.Systems))
 }
 
-// firstContainerID is the lowest user id on a node that stands for a user inside a container.
-const firstContainerID = 1 << 30
-
 func usesOfInstance(r state.InstanceSpec) []Use {
 	uses := usesOfSpec(r.Spec, r.Server() != "")
-	if r.Spec.UID >= firstContainerID {
-		uses = append(uses, Use{Kind: UseUserID, Name: fmt.Sprint(firstContainerID, " and above")})
+	usual := config.DefaultIDs("uids").Shared[0]
+	if r.Spec.UID != 0 && (r.Spec.UID < usual.Min || r.Spec.UID > usual.Max) {
+		uses = append(uses, Use{Kind: UseUserID, Name: fmt.Sprintf("outside of %d-%d", usual.Min, usual.Max)})
 	}
 	return uses
 }
@@ -186,7 +184,7 @@ func reachesAll(s *state.State, u Use, own []Use) string {
 	case u.Kind == UseCapability && u.Name != harmlessCapability:
 		return "applies to the whole node, because the service is not a container"
 	case u.Kind == UseUserID:
-		return "is reserved for the users inside containers"
+		return "may belong to an account of a node, or to a user inside a container"
 	case u.Kind == UseSocket:
 		return "is not the socket of the node's own server, and can lead to the database of any system"
 	case u.Kind == UseSetting:
@@ -195,8 +193,8 @@ func reachesAll(s *state.State, u Use, own []Use) string {
 		return "is on a node, where the ingress can reach the closed ports of all systems"
 	case u.Kind == UsePath && exposesAllSystems(s, u.Name):
 		return "contains or is part of a directory with the processes or the data of all systems"
-	case u.isMount() && needsAllowRoot(s, u):
-		return "is part of the operating system, and only --allow-root permits that mount"
+	case u.Kind == UsePath && needsAllowRoot(s, u):
+		return "is part of the operating system, and only --allow-root permits its use"
 	case u.IsLink && slices.ContainsFunc(own, leadsThrough):
 		return "lies in a directory in which the system can put symbolic links to other places"
 	}
@@ -206,15 +204,15 @@ func reachesAll(s *state.State, u Use, own []Use) string {
 // systemDirs have the programs, settings and sockets of a machine. Whoever can change or read them can become its root.
 var systemDirs = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/opt", "/root", "/run", "/sbin", "/sys", "/usr", "/var"}
 
-// needsAllowRoot reports whether a mount is in one of systemDirs, and no node's owner has allowed that path by its name.
-func needsAllowRoot(s *state.State, mount Use) bool {
-	isHarmless := isWithin(mount.Name, "/var/www") || mount.ReadOnly && isWithin(mount.Name, publicPaths...)
-	if isHarmless || !isWithin(mount.Name, systemDirs...) {
+// needsAllowRoot reports whether a path is in one of systemDirs, and no node's owner has allowed that path by its name.
+func needsAllowRoot(s *state.State, u Use) bool {
+	isHarmless := isWithin(u.Name, "/var/www") || u.ReadOnly && isWithin(u.Name, publicPaths...) || u.IsLink && isWithin(u.Name, rights.LinkDirs...)
+	if isHarmless || !isWithin(u.Name, systemDirs...) {
 		return false
 	}
 	for _, n := range s.Nodes.Refs("") {
 		allowed := rights.Announced(n.Attributes)
-		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return isWithin(mount.Name, canonicalPath(dir)) }) {
+		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return isWithin(u.Name, canonicalPath(dir)) }) {
 			return false
 		}
 	}

@@ -129,7 +129,7 @@ var sharingRules = map[string][]sharingCase{
 	},
 	"service.type":            {{"", typeWith(types.Dysnomia, `module = "x"`), "all"}, {typeWith(types.PostgreSQL, ""), modeltest.CarriedDatabase(""), ""}},
 	"service.shared_networks": {{containerWith(`shared_networks = ["proxy"]`, ""), containerWith(`shared_networks = ["proxy"]`, ""), "bob"}},
-	"ids.shared":              {{"", programWith("", "") + `ids "uids" { shared = "1073741824-1073741900" }` + "\n", "all"}},
+	"ids.shared":              {{"", programWith("", "") + `ids "uids" { shared = "1500-1600" }` + "\n", "all"}, {"", programWith("", "") + `ids "uids" { shared = "1073741824-1073741900" }` + "\n", "all"}},
 	"ingress.HOST": {
 		{siteWith("*.example.org", ""), siteWith("shop.example.org", ""), "bob"},
 		{siteWith("shop.example.org", ""), siteWith("*.example.org", ""), "bob"},
@@ -148,6 +148,8 @@ var sharingRules = map[string][]sharingCase{
 		{"", siteWith("ann.test", `forward_auth = "http://10.0.0.2:8001/verify"`), "all"},
 	},
 	"setting.targetDir": {
+		{"", typeWith(types.Package, `targetDir = "/etc/cron.d/ann"`), "all"},
+		{"", typeWith(types.Package, `targetDir = "/opt/ann"`), ""},
 		{"", withHostPath("/srv/ann:/m") + strings.Replace(typeWith(types.Package, `targetDir = "/srv/ann/link/files"`), "app", "files", 1), "all"},
 		{withHostPath("/srv/media:/m"), typeWith(types.Package, `targetDir = "/srv/media/files"`), "bob"},
 		{typeWith(types.Fileset, `targetDir = "/var/www/shop"`), typeWith(types.Fileset, `targetDir = "/var/www/shop"`), "bob"},
@@ -328,18 +330,19 @@ func TestLoginAccountsBelongToTheAdmins(t *testing.T) {
 	c := newAgency(t, "")
 	c.Announce(state.AttrRoot, "no", "n1", "n2")
 	p, _ := c.planAs("default", programWith("", "")+modeltest.Pin(`app = ["n1"]`))
-	common := []rights.Account{{Name: "root", Home: "/root", Shell: "/bin/bash"}, {Name: "www-data", Home: "/var/www", Shell: "/usr/sbin/nologin", UID: 33},
-		{Name: "postgres", Home: "/var/lib/postgresql", Shell: "/bin/bash", UID: 105}, {Name: "nobody", Home: "/", Shell: "/bin/false", UID: 65534},
-		{Name: "sftp", Home: "/home/sftp", Shell: "/usr/sbin/nologin", UID: 1001}}
+	common := []rights.Account{{Name: "root", Home: "/root", Shell: "/bin/bash"}, {Name: "www-data", Home: "/var/www", Shell: "/usr/sbin/nologin", UID: 33, GID: 33},
+		{Name: "postgres", Home: "/var/lib/postgresql", Shell: "/bin/bash", UID: 105, GID: 105}, {Name: "nobody", Home: "/", Shell: "/bin/false", UID: 65534, GID: 65534},
+		{Name: "sftp", Home: "/home/sftp", Shell: "/usr/sbin/nologin", UID: 1001, GID: 1001}, {Name: "operator", Home: "/", Shell: "/sbin/nologin", UID: 11}}
 	machines := []plan.MachineAccounts{{Node: "id-n1", Known: true, Accounts: common},
-		{Node: "id-n2", Known: true, Accounts: append(slices.Clone(common), rights.Account{Name: "cloud", Home: "/srv/cloud", UID: 999})}}
+		{Node: "id-n2", Known: true, Accounts: append(slices.Clone(common), rights.Account{Name: "cloud", Home: "/srv/cloud", UID: 999, GID: 999})}}
 	account := func(name string) plan.Use { return plan.Use{Kind: plan.UseAccount, Name: name} }
 	path := func(name string) plan.Use { return plan.Use{Kind: plan.UsePath, Name: name} }
 	for use, want := range map[plan.Use]string{
 		account("www-data"): "", account("nobody"): "", account("root"): "",
 		account("postgres"): "is a login account on n1", account("sftp"): "is a login account on n1", account("cloud"): "is a login account on n2",
-		account("ubuntu"):  "does not exist",
-		path("/srv/media"): "", path("/srv/cloud/media"): "", path("/var/www"): "",
+		account("operator"): "is a login account",
+		account("ubuntu"):   "does not exist",
+		path("/srv/media"):  "", path("/srv/cloud/media"): "", path("/var/www"): "",
 		path("/srv"): "of cloud on n2", path("/srv/cloud"): "of cloud on n2", path("/srv/cloud/.ssh/authorized_keys"): "of cloud on n2", path("/root/.ssh"): "of root on n1",
 	} {
 		if got := p.NeedsAdmin(c.S, use, machines, true); (got == "") != (want == "") || !strings.Contains(got, want) {

@@ -24,7 +24,7 @@ const (
 	UsePath       UseKind = "the path"
 	UseAccount    UseKind = "the account"
 	UseCapability UseKind = "the capability"
-	UseUserID     UseKind = "the range of user ids"
+	UseUserID     UseKind = "a user id"
 	UseServer     UseKind = "the node's database server for"
 	UseSocket     UseKind = "the database socket"
 	UseHost       UseKind = "the host name"

@@ -50,7 +50,7 @@ func (n *deploys) checkLoginAccounts(ctx context.Context, s *state.State, p *pla
 func readAccounts(context.Context, struct{}) (accounts []rights.Account, err error) {
 	entries, err := user.ParsePasswdFile("/etc/passwd")
 	for _, e := range entries {
-		accounts = append(accounts, rights.Account{Name: e.Name, Home: e.Home, Shell: e.Shell, UID: e.Uid})
+		accounts = append(accounts, rights.Account{Name: e.Name, Home: e.Home, Shell: e.Shell, UID: e.Uid, GID: e.Gid})
 	}
 	return accounts, err
 }
