@@ -44,7 +44,8 @@ func TestForwardAuth(t *testing.T) {
 	t.Parallel()
 	f := start(t, func(w http.ResponseWriter, r *http.Request) { describes(w, r); io.Copy(w, r.Body) })
 	f.guard()
-	own := []string{"X-User: own", "X-Groups: own", "x_groups: own", "X.Groups: own", "Remote-User: own", "X-Forwarded-Uri: /own", "Connection: X-User"}
+	own := []string{"X-User: own", "X-Groups: own", "x_groups: own", "X.Groups: own", "Remote-User: own", "Remote.User: own", "X-Forwarded-Uri: /own", "X.Forwarded.For: own",
+		"Connection: X-User"}
 	a := f.open(head("POST /a", append(own, "Authorization: 200", "Content-Length: 5")...) + "order").answer()
 	mentionsAll(t, a.body, "POST shop.test/a", "X-User: ann", "order", "!own", "!Unlisted")
 	equal(t, "what the visitor learns", a.header.Get("Set-Cookie")+a.header.Get("X-User"), "renewed=1")

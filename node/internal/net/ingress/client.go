@@ -72,41 +72,48 @@ func contains(networks []netip.Prefix, a netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// dropForged removes the headers that services take as a proxy's word.
+// dropForged removes the headers that services take as a proxy's word. A balancer vouches only for their usual spelling, because
+// it passes on the other spellings unread.
 func (c client) dropForged(h http.Header) {
-	for name := range h {
-		if strings.Contains(name, "_") { // CGI and its heirs read it as a hyphen
-			if isProxyHeader(http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))) {
-				delete(h, name)
-			}
-		} else if !c.vouched && isProxyHeader(name) {
-			delete(h, name)
-		}
-	}
-	// Balancers pass these on unread. Two override the path that was checked, and the third becomes HTTP_PROXY.
-	delete(h, "X-Original-Url")
-	delete(h, "X-Rewrite-Url")
-	delete(h, "Proxy")
-}
-
-// dropHeader removes a header in every spelling that CGI and its heirs take for it.
-func dropHeader(h http.Header, name string) {
-	fold := func(r rune) rune {
-		if unicode.IsLetter(r) || unicode.IsDigit(r) {
-			return unicode.ToLower(r)
-		}
-		return '-'
-	}
 	for written := range h {
-		if len(written) == len(name) && strings.Map(fold, written) == strings.Map(fold, name) {
+		name := usualSpelling(written)
+		isVouchedFor := c.vouched && written == name
+		if isAlwaysDropped(name) || isProxyHeader(name) && !isVouchedFor {
 			delete(h, written)
 		}
 	}
 }
 
+// dropHeader removes a header in every spelling.
+func dropHeader(h http.Header, name string) {
+	name = usualSpelling(name)
+	for written := range h {
+		if len(written) == len(name) && usualSpelling(written) == name {
+			delete(h, written)
+		}
+	}
+}
+
+// usualSpelling returns a header's canonical name, with a hyphen for all punctuation. CGI, PHP and WSGI servers put names that
+// differ only in punctuation into the same variable.
+func usualSpelling(name string) string {
+	return http.CanonicalHeaderKey(strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return r
+		}
+		return '-'
+	}, name))
+}
+
+// isAlwaysDropped is true for the headers that balancers pass on unread. Two of them override the path that was checked, and
+// Proxy becomes the variable HTTP_PROXY.
+func isAlwaysDropped(name string) bool {
+	return name == "Forwarded" || name == "X-Original-Url" || name == "X-Rewrite-Url" || name == "Proxy"
+}
+
 func isProxyHeader(name string) bool {
 	switch name {
-	case "X-Real-Ip", "X-Client-Ip", "Client-Ip", "True-Client-Ip", "X-Original-Url", "X-Rewrite-Url", requestIDHeader:
+	case "X-Real-Ip", "X-Client-Ip", "Client-Ip", "True-Client-Ip", requestIDHeader:
 		return true
 	}
 	return strings.HasPrefix(name, "X-Forwarded-")

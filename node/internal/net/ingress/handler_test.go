@@ -184,6 +184,22 @@ func FuzzGuards(f *testing.F) {
 	})
 }
 
+func TestForgedHeadersInOtherSpellings(t *testing.T) {
+	t.Parallel()
+	f := start(t, describes)
+	headers := []string{"X.Harmless_Name: kept"}
+	for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-User", "X-Real-IP", "True-Client-IP", "X-Original-URL", "X-Request-Id"} {
+		for _, punctuation := range "_.!#$%&'*+^`|~" {
+			headers = append(headers, strings.ReplaceAll(name, "-", string(punctuation))+": forged", strings.Replace(name, "-", string(punctuation), 1)+": forged")
+		}
+	}
+	for _, trusted := range []string{"10.0.0.0/8", "127.0.0.0/8"} {
+		f.publish(func(s *routing.Site) { s.TrustedProxies = networks(trusted) })
+		mentionsAll(t, f.ask("GET /", headers...).body, ": kept", "!forged")
+		mentionsAll(t, f.ask("GET /", append(headers, "Connection: Upgrade", "Upgrade: websocket")...).body, ": kept", "!forged")
+	}
+}
+
 func TestClientAddress(t *testing.T) {
 	t.Parallel()
 	f := start(t, func(w http.ResponseWriter, r *http.Request) {
