@@ -83,6 +83,18 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	if err := unshareMounts(); err != nil {
 		return nil, err
 	}
+	ns, err := os.Open("/proc/thread-self/ns/mnt") // while no image can influence that path
+	if err != nil {
+		return nil, err
+	}
+	if err := r.fill(owner, u); err != nil {
+		return nil, errors.Join(err, ns.Close())
+	}
+	return ns, nil
+}
+
+// fill makes the mounts in the calling thread's own namespace.
+func (r Root) fill(owner *os.File, u User) error {
 	unix.Umask(0o022) // this thread's own
 	pieces, err := r.pieces()
 	defer func() {
@@ -91,13 +103,16 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 		}
 	}()
 	if err != nil {
-		return nil, err
+		return err
+	}
+	if err := r.coverKernelDirs(); err != nil {
+		return err
 	}
 	if err := r.overlay(owner); err != nil {
-		return nil, err
+		return err
 	}
 	if err := pivot(filepath.Join(r.Work, "root")); err != nil {
-		return nil, err
+		return err
 	}
 	// From here on every path resolves inside the image, even through links. Mount points are created as root only now:
 	// after the first attach, a path can lead to the machine's files. Errors are ignored here because they recur below.
@@ -109,13 +124,10 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	}
 	for _, p := range pieces {
 		if err := p.attach(u); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if err := u.files(func() error { return makeDir(r.Dir, u) }); err != nil {
-		return nil, err
-	}
-	return os.Open("/proc/thread-self/ns/mnt")
+	return u.files(func() error { return makeDir(r.Dir, u) })
 }
 
 // pieces clones the mounts of the machine that the program sees.
@@ -287,6 +299,13 @@ func (p piece) attach(u User) error {
 		if err := u.files(p.makePlace); err != nil {
 			return err
 		}
+	}
+	resolved, err := filepath.EvalSymlinks(p.at)
+	if err != nil {
+		return fmt.Errorf("mount a directory of the service at %s: %w", p.at, err)
+	}
+	if err := CheckMountPoint(p.at, resolved); err != nil {
+		return err
 	}
 	if err := unix.MoveMount(p.fd, "", unix.AT_FDCWD, p.at, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS); err != nil {
 		return &fs.PathError{Op: "mount a directory of the service at", Path: p.at, Err: err}

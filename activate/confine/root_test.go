@@ -38,6 +38,12 @@ func TestRoot(t *testing.T) {
 	link("srv", "/etc")
 	link("data", "../../../etc")
 	link("var", "/")
+	link("proc", outside)
+	link("dev", "/etc")
+	link("kernel", "/proc")
+	if err := os.WriteFile(filepath.Join(dir, "files/sys"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
 	r := Root{Files: filepath.Join(dir, "files"), Work: filepath.Join(dir, "work"), Dir: "/srv/app", Tmp: filepath.Join(dir, "tmp"), Keep: []string{filepath.Join(dir, "home")},
 		Binds: []Bind{{From: filepath.Join(dir, "volume"), At: "/data/deep"}}}
 	if err := os.Chown(r.Tmp, 54321, 54321); err != nil {
@@ -92,7 +98,7 @@ func TestRoot(t *testing.T) {
 	}
 	link("elsewhere", outside) // which the image does not have
 	link("up", "../../../../.."+outside)
-	for _, at := range []string{"/elsewhere/a", "/up/b"} {
+	for _, at := range []string{"/elsewhere/a", "/up/b", "/var", "/kernel"} {
 		r.Binds = []Bind{{From: filepath.Join(dir, "volume"), At: at}}
 		if ns, err := r.Make(nil, User{UID: 54321, GID: 54321}); err == nil {
 			ns.Close()

@@ -77,6 +77,9 @@ func (r Root) stageImage(at string, o Owners) error {
 	if err := unix.Chdir(r.Work); err != nil {
 		return err
 	}
+	if err := r.coverKernelDirs(); err != nil {
+		return err
+	}
 	err := filepath.WalkDir("upper", func(path string, _ fs.DirEntry, err error) error {
 		return cmp.Or(err, os.Lchown(path, int(o.Root.UID), int(o.Root.GID)))
 	})

@@ -77,25 +77,28 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 	var staged confine.Staged
 	_, group := splitCgroup(b.Cgroup)
 	err = ownthread.Run(func() (err error) {
-		if staged, err = root.Stage(b.path(stageDir), owners); err == nil {
-			err = showOnlyCgroup2(b.Cgroup)
+		if staged, err = root.Stage(b.path(stageDir), owners); err != nil {
+			return err
 		}
-		if err == nil {
-			err = keepHomeJoinable(group)
+		for _, m := range staged.Binds {
+			mounts = append(mounts, bind(m.From, m.At))
 		}
-		if err == nil {
-			view, err = os.Open("/proc/thread-self/ns/mnt")
+		if err := b.writeConfig(c, staged.Root, mounts); err != nil {
+			return err
 		}
+		if err := showOnlyCgroup2(b.Cgroup); err != nil {
+			return err
+		}
+		if err := keepHomeJoinable(group); err != nil {
+			return err
+		}
+		view, err = os.Open("/proc/thread-self/ns/mnt")
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	err = os.Mkdir(staged.Root, 0o700) // runc exec changes to it, outside the view
-	for _, m := range staged.Binds {
-		mounts = append(mounts, bind(m.From, m.At))
-	}
-	if err := cmp.Or(err, b.writeConfig(c, staged.Root, mounts)); err != nil {
+	if err := os.Mkdir(staged.Root, 0o700); err != nil { // runc exec changes to it, outside the view
 		view.Close()
 		return nil, err
 	}
@@ -125,6 +128,7 @@ func (b Bundle) makeDirectory(runtime string) error {
 	return cmp.Or(os.Symlink(runtime, b.path(runtimeLink)), os.Symlink(b.Cgroup, b.path(cgroupLink)))
 }
 
+// writeConfig must run in the mount namespace in which root and mounts are staged.
 func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	// runc takes any path below /proc/PID for the user namespace of that process, and compares its id maps with ours.
 	if err := os.Symlink(c.UserNamespace, b.path(usersLink)); err != nil {
@@ -134,6 +138,9 @@ func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	_, cgroup := splitCgroup(b.Cgroup)
 	spec, err := c.spec(root, cgroup, mounts)
 	if err != nil {
+		return err
+	}
+	if err := resolveLinks(spec); err != nil {
 		return err
 	}
 	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's may be lower, so that it outlives services

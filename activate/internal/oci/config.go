@@ -33,6 +33,7 @@ type Config struct {
 const (
 	specVersion    = "1.0.2" // the newest that all supported runtimes know
 	defaultShmSize = 64 << 20
+	bindType       = "bind"
 )
 
 // Images are made for Docker, so these are its defaults.
@@ -121,7 +122,7 @@ func special(kind, at string, options ...string) specs.Mount {
 }
 
 func bind(from, at string) specs.Mount {
-	return specs.Mount{Type: "bind", Source: from, Destination: at, Options: []string{"rbind"}}
+	return specs.Mount{Type: bindType, Source: from, Destination: at, Options: []string{"rbind"}}
 }
 
 // mounts returns all mounts, each after those above it.

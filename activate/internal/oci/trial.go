@@ -37,6 +37,11 @@ func try(runtime, dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUndecided, err)
 	}
+	return tryRoot(runtime, root)
+}
+
+// tryRoot runs the trial's script in a root directory.
+func tryRoot(runtime string, root confine.Root) error {
 	return inScratchGroup(func(ofLauncher *os.File) error {
 		return inScratchGroup(func(group *os.File) error {
 			argv := LauncherCommand(filepath.Dir(group.Name()))

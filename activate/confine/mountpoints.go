@@ -1,0 +1,40 @@
+package confine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// An image chooses where its links lead. But whoever sets up its root directory, be that a container runtime or this package,
+// takes /dev, /proc and /sys for the file systems that were mounted there. runc 1.1 even writes to /dev by its path on the node.
+
+// coverKernelDirs makes /dev, /proc and /sys directories, whatever the image has under these names. Docker does the same.
+func (r Root) coverKernelDirs() error {
+	for _, name := range []string{"dev", "proc", "sys"} {
+		dir := filepath.Join(r.Work, "upper", name)
+		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
+			continue
+		}
+		if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckMountPoint refuses a mount that would replace the root directory, and one that links lead onto /dev or into /proc.
+// resolved is the path at, with the links of the image and its volumes followed.
+func CheckMountPoint(at, resolved string) error {
+	isKernels := resolved == "/dev" || strings.HasPrefix(resolved+"/", "/proc/")
+	if resolved == "/" || isKernels && resolved != filepath.Clean(at) {
+		return fmt.Errorf("nothing can be mounted at %s, because that path leads to %.200q in the image; mount at another path, or remove the symbolic link", at, resolved)
+	}
+	return nil
+}
