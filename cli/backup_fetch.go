@@ -118,7 +118,7 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	if archive != "" {
 		err = writeOutput(path, 0o600, func(f *os.File) error { return export(f) })
 	} else {
-		err = unpackExport(path, export)
+		err = c.unpackExport(path, export)
 	}
 	meter.end()
 	if err = errors.Join(err, os.RemoveAll(scratch)); err != nil {

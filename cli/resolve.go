@@ -22,7 +22,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 			"the newest snapshot, unless GENERATION gives the number of another snapshot. The new directory is DIRECTORY, or by default\n" +
 			"SERVICE-GENERATION in the current directory. The running service does not change.\n\n" +
 			"Files get the permissions and times that they have in the snapshot, and also the owners if you are root. The setuid and\n" +
-			"setgid bits of files, and ACLs, are not restored.",
+			"setgid bits of files, and ACLs, are not restored. What this machine's file system cannot hold is left out, with a note.",
 		Example:           "  isonomia snapshots resolve uploads@12\n  grep -r smith \"$(isonomia snapshots resolve uploads /tmp/uploads)\"",
 		Args:              between(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -42,7 +42,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 			if dir, err = filepath.Abs(dir); err != nil {
 				return err
 			}
-			err = unpackExport(dir, func(w io.Writer) error {
+			err = c.unpackExport(dir, func(w io.Writer) error {
 				return client.ExportSnapshotPart(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, part, w)
 			})
 			if err != nil {
@@ -78,13 +78,13 @@ func findSnapshot(ctx context.Context, client *api.Client, system, service strin
 }
 
 // unpackExport makes a new directory of the tar archive that export writes.
-func unpackExport(dir string, export func(io.Writer) error) error {
+func (c *console) unpackExport(dir string, export func(io.Writer) error) error {
 	return pack.Appear(dir, func(work string) error {
 		r, w := io.Pipe()
 		var exporting sync.WaitGroup
 		defer exporting.Wait()
 		exporting.Go(func() { w.CloseWithError(export(w)) })
-		err := pack.Snapshot(r, work)
+		err := pack.Snapshot(r, work, c.note)
 		r.CloseWithError(err)
 		return err
 	})

@@ -3,6 +3,7 @@ package pack
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -20,12 +22,13 @@ const (
 
 // Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
 // These are the operator's own data, so it has no limits, and takes named pipes and holes too. Files get no set-id bits and no ACLs.
-func Snapshot(r io.Reader, dir string) error {
+// What the file system of dir cannot hold is left out, and warn hears of it.
+func Snapshot(r io.Reader, dir string, warn func(string)) error {
 	top, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readSize)}
+	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readSize), warn: warn}
 	defer func() {
 		for _, d := range u.way {
 			_ = d.Close() // nothing is written through it
@@ -50,6 +53,9 @@ type snapshotUnpacker struct {
 	dirs   []entry   // their modes and times come last: they may be read-only
 	owners bool
 	block  []byte
+	warn   func(string)
+
+	warnedOfMetadata bool
 }
 
 type openDir struct {
@@ -71,7 +77,9 @@ func (u *snapshotUnpacker) enter(name string) (*os.Root, error) {
 			continue
 		}
 		next, _, _ := strings.Cut(rest, "/")
-		_ = last.Mkdir(next, 0o755) // mostly it exists; other errors come again
+		if err := last.Mkdir(next, 0o755); isMachineFault(err) { // mostly it exists; other errors come again
+			return nil, err
+		}
 		sub, err := last.OpenRoot(next)
 		if err != nil {
 			return nil, err
@@ -84,35 +92,70 @@ func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 	e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
 	dir, err := u.enter(path.Dir(e.name))
 	if err != nil {
-		return err
+		return u.leaveOut(e, err)
 	}
 	name := path.Base(e.name)
 	switch h.Typeflag {
 	case tar.TypeDir:
+		if err := dir.MkdirAll(name, 0o700); err != nil {
+			return u.leaveOut(e, err)
+		}
 		e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
 		u.dirs = append(u.dirs, e)
-		defer setAttributes(dir, name, h.PAXRecords)
-		return dir.MkdirAll(name, 0o700)
+		setAttributes(dir, name, h.PAXRecords)
+		return nil
 	case tar.TypeLink:
-		return u.way[0].Link(clean(h.Linkname), e.name)
+		return u.leaveOut(e, u.way[0].Link(clean(h.Linkname), e.name))
 	case tar.TypeSymlink:
-		if err := dir.Symlink(h.Linkname, name); err != nil || !u.owners {
-			return err
+		if err := dir.Symlink(h.Linkname, name); err != nil {
+			return u.leaveOut(e, err)
 		}
-		return dir.Lchown(name, e.uid, e.gid)
+		return u.doWithoutMetadata(e, u.setOwner(dir, e))
 	case tar.TypeFifo:
-		if makePipe(dir, name) != nil { // it has no content, so it may be left out where the system has none
-			return nil
+		if err := makePipe(dir, name); err != nil {
+			return u.leaveOut(e, err)
 		}
 	case tar.TypeReg:
-		if err := u.write(dir, name, content); err != nil {
+		f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if err != nil {
+			return u.leaveOut(e, err)
+		}
+		if err := u.write(f, content); err != nil {
 			return err
 		}
 		setAttributes(dir, name, h.PAXRecords)
 	default:
-		return fmt.Errorf("a snapshot cannot contain an entry of the tar type %q", h.Typeflag)
+		return u.leaveOut(e, errors.New("not a file, a directory, a link or a named pipe"))
 	}
 	return u.setMetadata(dir, e)
+}
+
+// isMachineFault reports whether an error has nothing to do with the entry, so that the result would be incomplete by chance.
+func isMachineFault(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return slices.Contains([]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN,
+		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, errno)
+}
+
+// leaveOut turns the failure to create an entry into a warning. Many file systems lack links or pipes, or refuse some names.
+func (u *snapshotUnpacker) leaveOut(e entry, err error) error {
+	if err == nil || isMachineFault(err) {
+		return err
+	}
+	u.warn(fmt.Sprintf("left out %.300q: %v", e.name, cmp.Or(errors.Unwrap(err), err)))
+	return nil
+}
+
+// doWithoutMetadata warns only once, because a file system without owners or modes refuses them for every file.
+func (u *snapshotUnpacker) doWithoutMetadata(e entry, err error) error {
+	if err == nil || isMachineFault(err) {
+		return err
+	}
+	if !u.warnedOfMetadata {
+		u.warnedOfMetadata = true
+		u.warn(fmt.Sprintf("some files do not get their owner, permissions or time; the first is %.300q: %v", e.name, cmp.Or(errors.Unwrap(err), err)))
+	}
+	return nil
 }
 
 func (u *snapshotUnpacker) finish() error {
@@ -121,31 +164,35 @@ func (u *snapshotUnpacker) finish() error {
 		if err == nil {
 			err = u.setMetadata(dir, e)
 		}
-		if err != nil {
+		if err := u.doWithoutMetadata(e, err); err != nil {
 			return fmt.Errorf("%.300s: %w", e.name, err)
 		}
 	}
 	return nil
 }
 
+func (u *snapshotUnpacker) setOwner(dir *os.Root, e entry) error {
+	if !u.owners {
+		return nil
+	}
+	return dir.Lchown(path.Base(e.name), e.uid, e.gid)
+}
+
 func (u *snapshotUnpacker) setMetadata(dir *os.Root, e entry) error {
 	name := path.Base(e.name)
-	if u.owners {
-		if err := dir.Lchown(name, e.uid, e.gid); err != nil {
-			return err
-		}
+	if err := u.doWithoutMetadata(e, u.setOwner(dir, e)); err != nil {
+		return err
 	}
-	return errors.Join(dir.Chtimes(name, e.time, e.time), dir.Chmod(name, e.mode))
+	if err := u.doWithoutMetadata(e, dir.Chtimes(name, e.time, e.time)); err != nil {
+		return err
+	}
+	return u.doWithoutMetadata(e, dir.Chmod(name, e.mode))
 }
 
 var zeros [holeSize]byte
 
-// write leaves out blocks of zeros, because an archive has those where the snapshot has holes.
-func (u *snapshotUnpacker) write(dir *os.Root, name string, content io.Reader) (err error) {
-	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
+// write leaves out blocks of zeros, because an archive has those where the snapshot has holes. It closes the file.
+func (u *snapshotUnpacker) write(f *os.File, content io.Reader) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var size, written int64
 	for {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -24,7 +25,7 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 		t.Fatal(err, failed)
 	}
 	dir := t.TempDir()
-	if err := Snapshot(bytes.NewReader(archive.Bytes()), dir); err != nil {
+	if err := Snapshot(bytes.NewReader(archive.Bytes()), dir, func(text string) { t.Error(text) }); err != nil {
 		t.Fatal(err)
 	}
 	if pipe, err := os.Lstat(filepath.Join(dir, "pickup")); err != nil || pipe.Mode() != os.ModeNamedPipe|0o620 {
@@ -39,7 +40,40 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 	if _, err := syscall.Getxattr(filepath.Join(dir, "sparse"), "user.tag", tag); !errors.Is(err, syscall.ENOTSUP) && string(tag) != "red" {
 		t.Errorf("its attribute is %q: %v", tag, err)
 	}
-	if err := Snapshot(io.LimitReader(&archive, 10*holeSize), t.TempDir()); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := Snapshot(io.LimitReader(&archive, 10*holeSize), t.TempDir(), func(text string) { t.Error(text) }); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("an archive that was cut gives %v", err)
+	}
+}
+
+func TestSnapshotLeavesOutWhatCannotBeMade(t *testing.T) {
+	t.Parallel()
+	dir, outside, long := t.TempDir(), t.TempDir(), strings.Repeat("n", 300)
+	kept := []*tar.Header{{Name: "out", Typeflag: tar.TypeSymlink, Linkname: outside}, {Name: "a\n\xff", Mode: 0o6755}, {Name: "closed/"},
+		{Name: "closed/again", Typeflag: tar.TypeLink, Linkname: "a\n\xff"}}
+	leftOut := []*tar.Header{{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}, {Name: "out/file"}, {Name: "../file"}, {Name: "out"},
+		{Name: long + "/"}, {Name: long + "/file"}, {Name: "link", Typeflag: tar.TypeLink, Linkname: long + "/file"}}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, h := range append(append(kept, leftOut...), &tar.Header{Name: "last"}) {
+		if err := w.WriteHeader(h); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var notes []string
+	if err := Snapshot(&archive, dir, func(text string) { notes = append(notes, text) }); err != nil || len(notes) != len(leftOut) {
+		t.Errorf("%v, with the notes %q", err, notes)
+	}
+	if err := os.Chmod(filepath.Join(dir, "closed"), 0o700); err != nil {
+		t.Error(err)
+	}
+	for name, mode := range map[string]os.FileMode{"closed/again": 0o755, "last": 0} {
+		if info, err := os.Lstat(filepath.Join(dir, name)); err != nil || info.Mode() != mode {
+			t.Errorf("%s is %v: %v", name, info, err)
+		}
+	}
+	for _, beside := range []string{outside, filepath.Dir(dir)} {
+		if _, err := os.Lstat(filepath.Join(beside, "file")); err == nil {
+			t.Errorf("a file was made in %s", beside)
+		}
 	}
 }
