@@ -18,7 +18,7 @@ type deployedProject struct {
 	fromCluster   bool // there is no checkout, so the stored files are deployed
 	keepsProjects bool // as in api.ImageReply
 	last          *compose.Deployed
-	differs       bool // the project to deploy is not the stored one
+	mayDiffer     bool // the project to deploy is not known to be the stored one
 }
 
 // loadProject reads a Compose project, and completes it from its last deployment.
@@ -98,22 +98,32 @@ func (op *operation) checkSupport(has api.ImageReply) error {
 	return &api.Error{Code: api.CodeConflict, Message: "not all nodes support " + lacking + " yet", Hint: "Upgrade the nodes. isonomia members shows the version of each node."}
 }
 
-// lastDeployment returns nil if no Compose project was deployed as the system.
-func (op *operation) lastDeployment(ctx context.Context, system string) (*compose.Deployed, error) {
-	last, err := op.client.Project(ctx, api.ProjectRequest{System: system})
-	if api.CodeOf(err) == api.CodeNotFound {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &compose.Deployed{DeployedProject: last, Secret: func(name string) (string, error) {
+// lastDeployment returns nil if no Compose project was deployed as the system. A checkout gets only an outline at first, because
+// the audit log records who has read the stored files and values.
+func (op *operation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
+	req := api.ProjectRequest{System: system}
+	last = &compose.Deployed{Secret: func(name string) (string, error) {
 		secret, err := op.client.RevealSecret(ctx, api.SecretRequest{System: system, Name: name})
 		if api.CodeOf(err) == api.CodeNotFound {
 			return "", nil
 		}
 		return string(secret.Value), err
-	}}, nil
+	}}
+	if !op.project.fromCluster {
+		last.DeployedProject, err = op.client.ProjectOutline(ctx, req)
+	}
+	if op.project.fromCluster || api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release has no outlines
+		last.DeployedProject, err = op.client.Project(ctx, req)
+	} else {
+		last.Whole = func() (*api.Project, error) {
+			whole, err := op.client.Project(ctx, req)
+			return whole.Project, err
+		}
+	}
+	if api.CodeOf(err) == api.CodeNotFound || err == nil && last.Model == "" {
+		return nil, nil
+	}
+	return last, err
 }
 
 func noStoredProject(system string, wasDeployed bool) error {
@@ -147,7 +157,7 @@ func (op *operation) addProject() {
 		stored, _ = json.Marshal(op.project.last.Project)
 	}
 	op.req.Project = project
-	op.project.differs = !bytes.Equal(stored, encoded)
+	op.project.mayDiffer = !bytes.Equal(stored, encoded) // an outline is never equal, so the node compares
 }
 
 func isTooLargeToKeep(project []byte) bool {

@@ -222,7 +222,7 @@ func (op *operation) begin() error {
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
 	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
-		UpdatesProject: op.project.differs}
+		UpdatesProject: op.project.mayDiffer}
 	if op.kind != runKind {
 		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
 	}
@@ -253,7 +253,7 @@ func (op *operation) execute(ctx context.Context) error {
 		d.Until = func(ev api.WatchEvent) bool { return len(op.lostOthers(ev, d.Generation)) > 0 }
 	}
 	switch {
-	case d.Finished && op.project.differs:
+	case d.Finished && d.UpdatesProject:
 		op.sayf("Unchanged: this is already deployed, as generation %d. Only the cluster's copy of the Compose files was updated.", d.Generation)
 		return op.finish(ctx, d, api.WatchEvent{})
 	case d.Finished:

@@ -311,7 +311,11 @@ func (n tour) alerts() {
 func (n tour) project() {
 	req := api.PlanRequest{System: "project", Files: map[string][]byte{api.ComposeModelFile: []byte(`service "a" { type = "echo" }`)}}
 	for _, text := range []string{"# hush, one", "# hush, two"} {
-		req.Project = &api.Project{Files: map[string]string{"compose.yaml": text}, Main: []string{"compose.yaml"}, Inputs: []byte(`{}`)}
+		req.Project = &api.Project{Files: map[string]string{"compose.yaml": text}, Main: []string{"compose.yaml"},
+			Inputs: []byte(`{"shell":{"A":"hush"},"env_files":[{"values":{"B":"hush"}}],"paths":{"c":{"content":"hush"}},"passwords":[{"name":"hush"}],"later":"hush"}`)}
+		if got, err := n.Compare(n.t.Context(), api.CompareRequest{System: req.System, Project: req.Project}); !got.Project {
+			n.t.Errorf("a new project does not differ: %v", err)
+		}
 		plan, err := n.Plan(n.t.Context(), req)
 		n.must(plan, err)
 		n.must(n.Deploy(n.t.Context(), api.DeployRequest{PlanRequest: req, Proposal: text, Base: plan.Base, Digest: plan.Digest}))
@@ -319,6 +323,18 @@ func (n tour) project() {
 		if n.must(got, err); got.Generation != 1 || got.Project.Files["compose.yaml"] != text {
 			n.t.Errorf("the cluster has %+v as generation %d, want %q", got.Project, got.Generation, text)
 		}
+	}
+	n.must(n.SetSecret(n.t.Context(), api.SecretRequest{System: req.System, Name: "same", Value: []byte("1")}))
+	n.must(n.SetSecret(n.t.Context(), api.SecretRequest{System: req.System, Name: "other", Value: []byte("2")}))
+	values := map[string][]byte{"same": []byte("1"), "other": []byte("1"), "new": []byte("1")}
+	differences, err := n.Compare(n.t.Context(), api.CompareRequest{System: req.System, Project: req.Project, Secrets: values})
+	if n.must(differences, err); differences.Project || strings.Join(differences.Secrets, " ") != "new other" {
+		n.t.Errorf("the differences are %+v", differences)
+	}
+	outline, err := n.ProjectOutline(n.t.Context(), api.ProjectRequest{System: req.System})
+	n.must(outline, err)
+	if text := fmt.Sprintf("%s", *outline.Project); strings.Contains(text, "hush") || !strings.Contains(text, `"B"`) {
+		n.t.Errorf("the outline is %s", text)
 	}
 	in, _ := n.fsm.State().Intent(req.System, 1)
 	if _, err := gzip.NewReader(bytes.NewReader(in.Source.Project)); err == nil || bytes.Contains(in.Source.Project, []byte("hush")) {

@@ -57,6 +57,9 @@ func ordinaryWeek(t *testing.T, a *layeredApp) {
 	write(env, "DB_PASSWORD=wrong\nTZ=CET")
 	says(t, inCheckout("up"), 0, "1 to restart")
 	runsVersions("11")
+	if audit := run("audit").Stdout; !strings.Contains(audit, "deploy") || strings.Contains(audit, "reveal") || strings.Contains(audit, "read the Compose files") {
+		t.Errorf("the audit log of two deployments is\n%s", audit)
+	}
 	says(t, inCheckout("history", "2"), 0, "-  TZ=UTC", "+  TZ=CET")
 	deployed(t, inCheckout("stop", "worker"))
 	says(t, inCheckout("up"), 0, "1 to start")
@@ -65,6 +68,7 @@ func ordinaryWeek(t *testing.T, a *layeredApp) {
 
 	a.check(os.Remove(env))
 	says(t, inCheckout("up"), 0, ".env is missing here", "Unchanged")
+	says(t, run("audit"), 0, "secrets/reveal DB_PASSWORD", "read the Compose files")
 	says(t, inCheckout("images"), 0, "the tag is now")
 	deployed(t, inCheckout("pull"))
 	a.push("333") // up deploys what was pulled

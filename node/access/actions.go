@@ -55,6 +55,10 @@ func (a subject) action(path string) string {
 		return "exec " + a.Service + as
 	case path == "/v1/project":
 		return "read the Compose files"
+	case path == "/v1/project/outline":
+		return "look up the deployed model"
+	case path == "/v1/deploy/compare":
+		return "compare a deployment with the stored values"
 	case path == "/v1/run":
 		return "run a command in " + a.Service + as
 	case path == "/v1/cp":

@@ -14,7 +14,7 @@ type Project struct {
 	// Main names the files that are merged, in order. The others are included or extended.
 	Main []string `json:"main"`
 	// Inputs has what else the command line needs to translate the files again, such as the values of their variables. The
-	// cluster does not read it.
+	// cluster reads only the names in it, for an outline.
 	Inputs json.RawMessage `json:"inputs,omitempty"`
 }
 
@@ -44,4 +44,66 @@ type DeployedProject struct {
 // Project returns the Compose project of a deployment. The error has CodeNotFound if the deployment was not made from one.
 func (c *Client) Project(ctx context.Context, req ProjectRequest) (DeployedProject, error) {
 	return call[DeployedProject](ctx, c, changeTimeout, http.MethodPost, "/v1/project", req)
+}
+
+// ProjectOutline is Project with Project.Outline in place of the project. If the deployment was not made from a Compose project,
+// the answer has no Model. The error has CodeNotFound if the node is of an earlier release.
+func (c *Client) ProjectOutline(ctx context.Context, req ProjectRequest) (DeployedProject, error) {
+	return call[DeployedProject](ctx, c, changeTimeout, http.MethodPost, "/v1/project/outline", req)
+}
+
+// omitted decodes any JSON value, and encodes as the empty string.
+type omitted struct{}
+
+func (*omitted) UnmarshalJSON([]byte) error  { return nil }
+func (omitted) MarshalJSON() ([]byte, error) { return []byte(`""`), nil }
+
+// inputsOutline lists the parts of Project.Inputs that only name things. Every other part may contain a password.
+type inputsOutline struct {
+	Name     string             `json:"name"`
+	Shell    map[string]omitted `json:"shell"`
+	EnvFiles []struct {
+		Path    string             `json:"path"`
+		Use     string             `json:"use"`
+		Service string             `json:"service"`
+		Values  map[string]omitted `json:"values"`
+	} `json:"env_files"`
+	Paths map[string]struct {
+		Kind string `json:"kind"`
+	} `json:"paths"`
+	Builds    map[string]string `json:"builds"`
+	Unapplied []string          `json:"unapplied"`
+	Warnings  []string          `json:"warnings"`
+}
+
+// Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.
+func (p *Project) Outline() *Project {
+	if p == nil {
+		return nil
+	}
+	outline := &Project{Files: map[string]string{}, Main: p.Main}
+	var inputs inputsOutline
+	if json.Unmarshal(p.Inputs, &inputs) == nil {
+		outline.Inputs, _ = json.Marshal(inputs) // plain data always encodes
+	}
+	return outline
+}
+
+// CompareRequest is the body of POST /v1/deploy/compare.
+type CompareRequest struct {
+	System  string            `json:"system"`
+	Secrets map[string][]byte `json:"secrets,omitempty"` // values by name
+	Project *Project          `json:"project,omitempty"`
+}
+
+// Differences is the answer to POST /v1/deploy/compare.
+type Differences struct {
+	Secrets []string `json:"secrets,omitempty"` // that are not set, or have another value
+	Project bool     `json:"project,omitempty"` // the request has a project, and the stored project is another one
+}
+
+// Compare tells which of a deployment's values differ from the stored ones. The error has CodeNotFound if the node is of an
+// earlier release.
+func (c *Client) Compare(ctx context.Context, req CompareRequest) (Differences, error) {
+	return call[Differences](ctx, c, changeTimeout, http.MethodPost, "/v1/deploy/compare", req)
 }

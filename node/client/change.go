@@ -31,7 +31,7 @@ type Change struct {
 	Secrets map[string]string
 	// Replace lets a deploy stop api.Plan.Strangers.
 	Replace bool
-	// UpdatesProject says that Request.Project differs from the stored one, so it is sent even if the plan is empty.
+	// UpdatesProject says that Request.Project may differ from the stored one. If it does, it is sent even if the plan is empty.
 	UpdatesProject bool
 	// DeleteState has an undeploy delete the services' data once they have stopped.
 	DeleteState bool
@@ -57,6 +57,8 @@ type Deployment struct {
 	Services []string
 	// Until, if set, ends Watch at the first event for which it is true. The cluster retries a stuck change for ever.
 	Until func(api.WatchEvent) bool
+	// UpdatesProject says that the change has brought another Compose project than the stored one.
+	UpdatesProject bool
 
 	garbage  api.GCRequest // the states to delete
 	deletion *api.Sequence // the undeploy and the deletion, once they are sent
@@ -159,7 +161,8 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 		if d.Plan, err = plans.next(ctx); err != nil {
 			return err
 		}
-		if d.Plan.Settled != nil && !ch.UpdatesProject {
+		d.UpdatesProject = plans.updatesProject
+		if d.Plan.Settled != nil && !d.UpdatesProject {
 			d.DeployReply = *d.Plan.Settled
 			return nil
 		}

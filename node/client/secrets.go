@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"reflect"
@@ -11,18 +12,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// planWithSecrets plans a change as if its secrets were set, and returns those that are not yet.
-func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan, unset []string, err error) {
-	req := ch.Request
-	for _, name := range state.SortedKeys(ch.Secrets) {
-		have, err := c.API.RevealSecret(ctx, api.SecretRequest{System: cmp.Or(req.System, api.DefaultSystem), Name: name})
+// compare finds what a change brings that the cluster does not have yet.
+func (c *Client) compare(ctx context.Context, ch *Change) (api.Differences, error) {
+	req := api.CompareRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Secrets: map[string][]byte{}}
+	for name, value := range ch.Secrets {
+		req.Secrets[name] = []byte(value)
+	}
+	if ch.UpdatesProject {
+		req.Project = ch.Request.Project
+	}
+	if len(req.Secrets) == 0 && req.Project == nil {
+		return api.Differences{}, nil
+	}
+	differences, err := c.API.Compare(ctx, req)
+	if api.CodeOf(err) == api.CodeNotFound {
+		return c.compareByRevealing(ctx, req)
+	}
+	return differences, err
+}
+
+// compareByRevealing is for a node of an earlier release, which cannot compare.
+func (c *Client) compareByRevealing(ctx context.Context, req api.CompareRequest) (api.Differences, error) {
+	differences := api.Differences{Project: req.Project != nil}
+	for _, name := range state.SortedKeys(req.Secrets) {
+		have, err := c.API.RevealSecret(ctx, api.SecretRequest{System: req.System, Name: name})
 		if err != nil && api.CodeOf(err) != api.CodeNotFound {
-			return plan, nil, err
+			return differences, err
 		}
-		if string(have.Value) != ch.Secrets[name] {
-			unset = append(unset, name)
+		if !bytes.Equal(have.Value, req.Secrets[name]) {
+			differences.Secrets = append(differences.Secrets, name)
 		}
 	}
+	return differences, nil
+}
+
+// planWithSecrets plans a change as if its secrets were set, and returns what the cluster does not have yet.
+func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan, differences api.Differences, err error) {
+	if differences, err = c.compare(ctx, ch); err != nil {
+		return plan, differences, err
+	}
+	req, unset := ch.Request, differences.Secrets
 	req.NewSecrets = slices.Concat(req.NewSecrets, unset)
 	plan, err = c.API.Plan(ctx, req)
 	if bringsSecrets(plan) && len(unset) > 0 {
@@ -31,7 +60,7 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and a rollback does not revert them: "+strings.Join(unset, ", "))
 	}
 	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // the mark is for earlier releases
-	return plan, unset, err
+	return plan, differences, err
 }
 
 // bringsSecrets reports whether the deploy request has the secrets. An empty plan makes no generation that could fail.
@@ -67,15 +96,19 @@ type approval struct {
 	withSecrets *api.Plan
 	// brought are the secrets for the request of the last plan.
 	brought map[string][]byte
+	// updatesProject says that the change has another project than the cluster had at the last plan.
+	updatesProject bool
 }
 
 // next plans and asks. Only then does it set the secrets.
 func (a *approval) next(ctx context.Context) (api.Plan, error) {
 	a.brought = map[string][]byte{}
-	plan, unset, err := a.planWithSecrets(ctx, a.change)
+	plan, differences, err := a.planWithSecrets(ctx, a.change)
 	if err != nil {
 		return plan, err
 	}
+	a.updatesProject = differences.Project
+	unset := differences.Secrets
 	if a.withSecrets != nil && len(unset) > 0 {
 		return plan, &api.Error{Code: api.CodeConflict, Message: "somebody else has just set the secret " + unset[0], Hint: "See isonomia secret history " + unset[0] + "."}
 	}

@@ -3,8 +3,8 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/subtle"
 	"fmt"
-	"net/http"
 
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -13,21 +13,53 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// postProject asks the leader, because only the leader surely has the managers' keys and the newest deployment. Without a
+// deployedProject asks the leader, because only the leader surely has the managers' keys and the newest deployment. Without a
 // quorum, a manager answers from its own State.
-func (n *Server) postProject(r *http.Request) (any, error) {
-	req, err := decode[api.ProjectRequest](r)
-	if err != nil {
-		return nil, err
-	}
+func (n *Server) deployedProject(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
 	req.System = systemOf(req.System)
-	out, err := rpc.OnLeader(r.Context(), callProject, n.nodes, req, n.readProject)
+	out, err := rpc.OnLeader(ctx, callProject, n.nodes, req, n.readProject)
 	if api.CodeOf(err) == api.CodeNoQuorum {
-		if local, localErr := n.readProject(r.Context(), req); localErr == nil {
+		if local, localErr := n.readProject(ctx, req); localErr == nil {
 			return local, nil
 		}
 	}
 	return out, err
+}
+
+// outlineProject and compareDeployment serve a deployment without handing it a secret or the stored files. So the routes that
+// do hand those out appear in the audit log only when somebody has read them.
+func (n *Server) outlineProject(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {
+	out, err := n.deployedProject(ctx, req)
+	if api.CodeOf(err) == api.CodeNotFound {
+		return api.DeployedProject{System: systemOf(req.System)}, nil
+	}
+	out.Project = out.Project.Outline()
+	return out, err
+}
+
+func (n *Server) compareDeployment(ctx context.Context, req api.CompareRequest) (out api.Differences, err error) {
+	system := systemOf(req.System)
+	if err := checkSystem(system); err != nil {
+		return out, err
+	}
+	for _, name := range state.SortedKeys(req.Secrets) {
+		stored, err := n.door.reveal(ctx, api.SecretRequest{System: system, Name: name})
+		if err != nil && api.CodeOf(err) != api.CodeNotFound {
+			return out, err
+		}
+		if subtle.ConstantTimeCompare(stored.Value, req.Secrets[name]) == 0 {
+			out.Secrets = append(out.Secrets, name)
+		}
+	}
+	if req.Project == nil {
+		return out, nil
+	}
+	stored, err := n.deployedProject(ctx, api.ProjectRequest{System: system})
+	if err != nil && api.CodeOf(err) != api.CodeNotFound {
+		return out, err
+	}
+	out.Project = subtle.ConstantTimeCompare(mustJSON(stored.Project), mustJSON(req.Project)) == 0
+	return out, nil
 }
 
 func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.DeployedProject, error) {

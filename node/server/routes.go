@@ -160,9 +160,18 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[uint64]("generation", "Default: the newest deployment that has succeeded."), consistentParam, staleHeader},
 		Answer: route.JSON[api.Model](),
 	}, {
-		Pattern: "POST /v1/project", Right: access.Deploy, Handler: handle(n.postProject),
+		Pattern: "POST /v1/project", Right: access.Deploy, Handler: handle(asked(n.deployedProject)),
 		ID: "readProject", Summary: "Read the Compose files of a deployment",
 		Body: route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
+	}, {
+		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.outlineProject)),
+		ID: "outlineProject", Summary: "Read a Compose deployment without its files and values",
+		Details: "`model` is empty if no Compose project was deployed as the system.",
+		Body:    route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
+	}, {
+		Pattern: "POST /v1/deploy/compare", Right: access.Deploy, Handler: handle(asked(n.compareDeployment)),
+		ID: "compareDeployment", Summary: "Find which secrets and Compose files a deployment would change",
+		Body: route.JSON[api.CompareRequest](), Answer: route.JSON[api.Differences](),
 	}, {
 		Pattern: "GET /v1/images", Right: access.Look, Handler: n.known.query(n.getImages),
 		ID: "listImages", Summary: "List the images that a system's services run",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -28,6 +29,8 @@ type Deployed struct {
 	api.DeployedProject
 	// Secret returns the present value of one of the system's secrets; "" if there is no such secret.
 	Secret func(name string) (string, error)
+	// Whole is set if Project is only an outline, which has no values. It returns the whole project.
+	Whole func() (*api.Project, error)
 }
 
 // deployment is a Deployed with its inputs decoded. The zero value is that of a project that was never deployed.
@@ -47,6 +50,26 @@ func (p *Project) useDeployed(d *Deployed) {
 	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.inputs); err != nil {
 		p.add(config.SeverityWarning, config.Range{}, "", fmt.Sprintf("the variables of generation %d cannot be read: %v", d.Generation, err))
 	}
+}
+
+// needDeployedValues replaces an outline by the whole project. Only something that is missing in the checkout is a reason for that.
+func (p *Project) needDeployedValues() {
+	d := p.deployed.Deployed
+	if d.Whole == nil || d.Project == nil {
+		return
+	}
+	p.deployed.Whole = nil
+	whole, err := d.Whole()
+	if err == nil && whole == nil {
+		err = errors.New("the cluster does not have them any more")
+	}
+	if err != nil { // to go on would empty the variables
+		p.fail(nil, "Try again.", "the variables of generation %d cannot be read: %v", d.Generation, err)
+		return
+	}
+	d.Project, d.Whole = whole, nil
+	p.deployed = deployment{}
+	p.useDeployed(&d)
 }
 
 func (in *inputs) replacePasswords(value storedValue, with func(storedPassword) string) string {
@@ -100,8 +123,12 @@ func (p *Project) keptEnvFile(path string, use envFileUse, service string) (kept
 	if !p.isMissing(path) {
 		return kept, false
 	}
+	isThisFile := func(file storedEnvFile) bool { return file.Path == p.stored(path) && file.Use == use }
+	if slices.ContainsFunc(p.deployed.EnvFiles, func(file storedEnvFile) bool { return isThisFile(file) && len(file.Values) > 0 }) {
+		p.needDeployedValues()
+	}
 	for _, file := range p.deployed.EnvFiles {
-		if file.Path == p.stored(path) && file.Use == use && (!ok || file.Service == service) { // a new service takes those of another
+		if isThisFile(file) && (!ok || file.Service == service) { // a new service takes those of another
 			kept, ok = file, true
 		}
 	}
@@ -172,11 +199,17 @@ func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
 			}
 		}
 	}
-	kept := types.Mapping{}
-	for name, value := range p.deployedPasswords(required) {
+	isLacking := func(name string) bool {
 		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // environment and secrets can name a variable without a dollar sign
 		_, isSet := env[name]
-		if isSet || !required[name] && (optional[name] || !slices.ContainsFunc(texts, word.Match)) {
+		return !isSet && (required[name] || !optional[name] && slices.ContainsFunc(texts, word.Match))
+	}
+	if slices.ContainsFunc(state.SortedKeys(p.deployed.projectVariables()), isLacking) {
+		p.needDeployedValues()
+	}
+	kept := types.Mapping{}
+	for name, value := range p.deployedPasswords(required) {
+		if !isLacking(name) {
 			continue
 		}
 		kept[name] = p.restore(value, nil)
@@ -197,15 +230,22 @@ func (p *Project) deployedPasswords(required map[string]bool) storedValues {
 		}
 		return all
 	}
-	for _, file := range d.EnvFiles {
+	all = d.projectVariables()
+	maps.DeleteFunc(all, func(name string, value storedValue) bool {
+		return !storedToken().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
+	})
+	return all
+}
+
+// projectVariables returns the variables of the shell and of the project's own env files.
+func (in *inputs) projectVariables() storedValues {
+	all := storedValues{}
+	for _, file := range in.EnvFiles {
 		if file.Use == forProject {
 			maps.Copy(all, file.Values)
 		}
 	}
-	maps.Copy(all, d.Shell)
-	maps.DeleteFunc(all, func(name string, value storedValue) bool {
-		return !storedToken().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
-	})
+	maps.Copy(all, in.Shell)
 	return all
 }
 

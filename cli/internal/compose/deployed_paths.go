@@ -43,6 +43,11 @@ func (t *translator) isFile(path string) bool { return t.kindOf(path) == filePat
 
 // readSmallFile reads a file whose content becomes a secret or a part of the model. read is only called if the file is here.
 func (t *translator) readSmallFile(at place, path string, read func(string) ([]byte, error)) (string, error) {
+	if kept, ok := t.project.keptPath(path); ok && kept.Kind == filePath {
+		known := len(t.project.diagnostics)
+		t.project.needDeployedValues()
+		t.diagnostics = append(t.diagnostics, t.project.diagnostics[known:]...)
+	}
 	if kept, ok := t.project.keptPath(path); ok && kept.Content != "" {
 		t.noteKept(at, t.relative(path), "content")
 		known := len(t.project.diagnostics)

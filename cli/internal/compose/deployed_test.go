@@ -34,6 +34,15 @@ func deploy(t *testing.T, m *Model) *Deployed {
 	return d
 }
 
+// outlined returns a deployment as a checkout gets it, and counts how often the whole project or a secret is read.
+func outlined(whole *Deployed, reads *int) *Deployed {
+	d := *whole
+	d.Project = whole.Project.Outline()
+	d.Whole = func() (*api.Project, error) { *reads++; return whole.Project, nil }
+	d.Secret = func(name string) (string, error) { *reads++; return whole.Secret(name) }
+	return &d
+}
+
 // sameWithoutCheckout checks that the stored project gives the same model and secrets, reads nothing, and is stored again as it was.
 func sameWithoutCheckout(t *testing.T, m *Model) {
 	t.Helper()
@@ -84,6 +93,9 @@ var shopFiles = files{
 
 func reload(t *testing.T, p *Project, d *Deployed, environ ...string) *Project {
 	t.Helper()
+	if d != nil {
+		d = outlined(d, new(int))
+	}
 	again := Load(t.Context(), Options{Dir: p.Dir, Environ: append([]string{"FROM_SHELL=shell"}, environ...), Deployed: d})
 	again.Imports = p.Imports
 	return again
@@ -93,6 +105,17 @@ func write(t *testing.T, p *Project, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(p.Dir, name), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestWholeCheckoutReadsNoDeployedValue(t *testing.T) {
+	t.Parallel()
+	p := load(t, shop, shopFiles)
+	m, reads := p.Translate(nil), 0
+	d := outlined(deploy(t, m), &reads)
+	again := Load(t.Context(), Options{Dir: p.Dir, Environ: []string{"FROM_SHELL=shell"}, Deployed: d}).Translate(nil)
+	if isSameModel(t, again, m); reads > 0 || !reflect.DeepEqual(again.Stored(), m.Stored()) {
+		t.Errorf("after %d reads, it is stored as\n%s", reads, again.Stored().Inputs)
 	}
 }
 

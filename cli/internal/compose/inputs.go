@@ -19,6 +19,7 @@ import (
 
 // inputs is everything that a translation has read beside the YAML files. The cluster stores it as api.Project.Inputs, so that a
 // later translation can do without the files that are missing on its machine. It is a stored format: only add fields.
+// A checkout first gets only the fields that api.Project.Outline keeps; see needDeployedValues for the others.
 //
 // Paths are relative to the project's directory, with slashes.
 type inputs struct {
