@@ -27,8 +27,7 @@ func newCopyCommand(c *console) *cobra.Command {
 			"the service's working directory, or relative to the service's home directory if it starts with ~. The other argument is a\n" +
 			"path on this machine, or - for a tar archive on standard input or output.\n\n" +
 			"If the destination is a directory, the source is copied into that directory. Write DIR/. to copy only the contents of a\n" +
-			"directory. Symbolic links inside a directory are copied as links. Pipes, sockets, devices and unreadable files inside a\n" +
-			"directory are left out, with a note.\n\n" +
+			"directory. Symbolic links inside a directory are copied as links.\n\n" +
 			"Files are read and written as the service's user. Files that you copy to a place outside the service's volumes or data\n" +
 			"directory are lost when the service next starts.",
 		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t\n  isonomia cp db.sql db:/tmp/",

@@ -84,7 +84,7 @@ func (c *console) unpackExport(dir string, export func(io.Writer) error) error {
 		var exporting sync.WaitGroup
 		defer exporting.Wait()
 		exporting.Go(func() { w.CloseWithError(export(w)) })
-		err := pack.Snapshot(r, work, c.note)
+		err := pack.UnpackSnapshot(r, work, c.note)
 		r.CloseWithError(err)
 		return err
 	})

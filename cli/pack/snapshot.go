@@ -20,10 +20,20 @@ const (
 	readSize = 256 << 10
 )
 
-// Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
+// Snapshot is UnpackSnapshot, but it returns an error at the end if anything had to be left out.
+func Snapshot(r io.Reader, dir string) error {
+	var first string
+	err := UnpackSnapshot(r, dir, func(note string) { first = cmp.Or(first, note) })
+	if err == nil && first != "" {
+		return errors.New(first)
+	}
+	return err
+}
+
+// UnpackSnapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
 // These are the operator's own data, so it has no limits, and takes named pipes and holes too. Files get no set-id bits and no ACLs.
 // What the file system of dir cannot hold is left out, and warn hears of it.
-func Snapshot(r io.Reader, dir string, warn func(string)) error {
+func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 	top, err := os.OpenRoot(dir)
 	if err != nil {
 		return err

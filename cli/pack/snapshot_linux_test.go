@@ -25,7 +25,7 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 		t.Fatal(err, failed)
 	}
 	dir := t.TempDir()
-	if err := Snapshot(bytes.NewReader(archive.Bytes()), dir, func(text string) { t.Error(text) }); err != nil {
+	if err := Snapshot(bytes.NewReader(archive.Bytes()), dir); err != nil {
 		t.Fatal(err)
 	}
 	if pipe, err := os.Lstat(filepath.Join(dir, "pickup")); err != nil || pipe.Mode() != os.ModeNamedPipe|0o620 {
@@ -40,7 +40,7 @@ func TestSnapshotHasPipesAndHoles(t *testing.T) {
 	if _, err := syscall.Getxattr(filepath.Join(dir, "sparse"), "user.tag", tag); !errors.Is(err, syscall.ENOTSUP) && string(tag) != "red" {
 		t.Errorf("its attribute is %q: %v", tag, err)
 	}
-	if err := Snapshot(io.LimitReader(&archive, 10*holeSize), t.TempDir(), func(text string) { t.Error(text) }); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := Snapshot(io.LimitReader(&archive, 10*holeSize), t.TempDir()); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("an archive that was cut gives %v", err)
 	}
 }
@@ -60,7 +60,7 @@ func TestSnapshotLeavesOutWhatCannotBeMade(t *testing.T) {
 		}
 	}
 	var notes []string
-	if err := Snapshot(&archive, dir, func(text string) { notes = append(notes, text) }); err != nil || len(notes) != len(leftOut) {
+	if err := UnpackSnapshot(&archive, dir, func(text string) { notes = append(notes, text) }); err != nil || len(notes) != len(leftOut) {
 		t.Errorf("%v, with the notes %q", err, notes)
 	}
 	if err := os.Chmod(filepath.Join(dir, "closed"), 0o700); err != nil {

@@ -3,7 +3,6 @@ package filecopy
 import (
 	"archive/tar"
 	"bytes"
-	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -87,26 +86,6 @@ func TestDestinations(t *testing.T) {
 	}
 	if info, _ := os.Stat(from + "/f"); info.Mode()&(fs.ModeSetuid|0o700) != 0o700 || info.ModTime().Unix() != 0 {
 		t.Errorf("mode %v, time %v", info.Mode(), info.ModTime())
-	}
-}
-
-func TestOddEntriesAreLeftOut(t *testing.T) {
-	from, to := dirWith(t, "a closed z"), t.TempDir()
-	if err := errors.Join(os.MkdirAll(from+strings.Repeat("/d", maxDepth+2), 0o700), os.Chmod(from+"/closed", 0)); err != nil {
-		t.Fatal(err)
-	}
-	wanted := 2 // the deep directory, and the long name
-	if _, err := os.ReadFile(from + "/closed"); err != nil {
-		wanted++
-	}
-	var notes []string
-	note, b := func(text string) { notes = append(notes, text) }, new(bytes.Buffer)
-	err := Pack(b, At(from), Contents, note)
-	for _, r := range []io.Reader{b, archive(strings.Repeat("n", 300) + " zz")} {
-		err = errors.Join(err, Unpack(r, At(to), Contents, note))
-	}
-	if got := list(to, "d"); err != nil || !strings.HasSuffix(got, "z:z zz:zz") || len(notes) != wanted {
-		t.Errorf("%s, %v, with the notes %q", got, err, notes)
 	}
 }
 

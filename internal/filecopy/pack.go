@@ -95,11 +95,8 @@ func (p packer) addFile(dir *os.Root, file string, h *tar.Header) error {
 	if err := p.out.WriteHeader(h); err != nil {
 		return err
 	}
-	switch _, err = io.CopyN(p.out, f, h.Size); { // a log that grows is cut at this size
-	case errors.Is(err, io.EOF):
+	if _, err = io.CopyN(p.out, f, h.Size); err == io.EOF { // a log that grows is cut at this size
 		return errChanged
-	case errors.Is(err, fs.ErrPermission): // the file cannot be left out once its header is written
-		return errors.New("the file can be opened, but not read")
 	}
 	return err
 }
@@ -124,12 +121,9 @@ func (p packer) addDir(parent *os.Root, file string, h *tar.Header) error {
 		if err = failure(name, err); err == nil {
 			err = p.add(dir, e.Name(), info, name)
 		}
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // the service goes on working
+		if errors.Is(err, fs.ErrNotExist) { // the service goes on working
 			p.warn(leftOut(name, errors.New("the file was deleted during the copy")))
-		case errors.Is(err, fs.ErrPermission), errors.Is(err, errTooDeep):
-			p.warn(fmt.Sprint("left out ", err))
-		case err != nil:
+		} else if err != nil {
 			return err
 		}
 	}

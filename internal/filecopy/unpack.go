@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -77,9 +76,7 @@ func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := t.add(file, h); cannotHold(h, err) {
-			t.warn(leftOut(h.Name, err))
-		} else if err != nil {
+		if err := t.add(file, h); err != nil {
 			return failure(filepath.Join(t.to.String(), file), err)
 		}
 	}
@@ -87,16 +84,6 @@ func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
 		return fmt.Errorf("read the archive: %w", err)
 	}
 	return nil
-}
-
-// cannotHold reports whether an error means that the file system takes no such name, or no such kind of entry.
-func cannotHold(h *tar.Header, err error) bool {
-	if errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, syscall.EILSEQ) || errors.Is(err, syscall.EINVAL) {
-		return true
-	}
-	isLink := h.Typeflag == tar.TypeSymlink || h.Typeflag == tar.TypeLink
-	needsPrivilege := err != nil && runtime.GOOS == "windows" && h.Typeflag == tar.TypeSymlink
-	return needsPrivilege || isLink && (errors.Is(err, syscall.EPERM) || errors.Is(err, errors.ErrUnsupported))
 }
 
 // locate returns the path in the tree for a name in the archive.
@@ -127,12 +114,16 @@ func (t tree) add(file string, h *tar.Header) error {
 		}
 		return replace(t.root, file, func(temp string, _ bool) error { return t.root.Link(other, temp) })
 	case tar.TypeSymlink:
-		return replace(t.root, file, func(temp string, _ bool) error {
+		err := replace(t.root, file, func(temp string, _ bool) error {
 			if err := t.root.Symlink(h.Linkname, temp); err != nil {
 				return err
 			}
 			return t.to.chown(t.root, temp, h)
 		})
+		if err == nil || runtime.GOOS != "windows" { // where links need a privilege
+			return err
+		}
+		t.warn(leftOut(h.Name, err))
 	case tar.TypeXGlobalHeader:
 	default:
 		t.warn(leftOut(h.Name, errSpecial))
