@@ -30,7 +30,7 @@ func nameOfCopy(x api.DataCopy) string {
 	case x.Kind == api.CopyLive:
 		return "live data"
 	case x.Kind == api.CopyOld && x.Only:
-		return "old copy, maybe with lost writes"
+		return "old copy, may have newer writes"
 	case x.Kind == api.CopyOld:
 		return "old copy"
 	case x.Kind == api.CopyBackup:

@@ -39,7 +39,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 		}
 		switch {
 		case err != nil:
-			n.log.Debug("announcing", "err", err)
+			n.log.Debug("cannot report this node's address and attributes to the cluster", "err", err)
 			wait.For(ctx, retry.Next())
 		case told && !n.awaitsRedirects():
 			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed, n.looks.wanted)

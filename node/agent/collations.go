@@ -59,7 +59,7 @@ func (a *Agent) watchCollations(ctx context.Context) {
 		defer cancel()
 		use, err := reader.Collations(ctx, a.instances.dir.stateOf(r.InstanceSpec))
 		if err != nil { // the last answer holds
-			a.cfg.Log.Debug("asking a server for its collations", "service", r.Service, "err", err)
+			a.cfg.Log.Debug("cannot ask a database server for its collations", "service", r.Service, "err", err)
 			return
 		}
 		a.Collations.note(r.CustodyKey(), use)

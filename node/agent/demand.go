@@ -34,7 +34,7 @@ func (a *Agent) watchCallers(ctx context.Context) {
 			a.wake()
 		})
 		if ctx.Err() == nil {
-			a.cfg.Log.Debug("waiting for callers", "err", err)
+			a.cfg.Log.Debug("cannot wait for the clients of sleeping services", "err", err)
 			wait.For(ctx, callersRetry)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func (a *Agent) collectKills(ctx context.Context) (recent []health.Kill) {
 	kills, err := a.cfg.Keeper.Kills(ctx)
 	if err != nil {
-		a.cfg.Log.Debug("asking for kills", "err", err)
+		a.cfg.Log.Debug("cannot ask the keeper process which processes were killed for lack of memory", "err", err)
 	}
 	for _, k := range slices.Backward(kills) {
 		if k.New {

@@ -15,7 +15,7 @@ import (
 func (a *Agent) Measure(ctx context.Context) usage.Counters {
 	starts, traffic, err := a.cfg.Keeper.Measure(ctx)
 	if err != nil {
-		a.cfg.Log.Debug("measuring services", "err", err)
+		a.cfg.Log.Debug("cannot measure the resource usage of the services", "err", err)
 	}
 	c := usage.Counters{Measured: err == nil, Starts: make([]usage.Start, len(starts)), Traffic: make(map[int]api.Traffic, len(traffic)), Restarts: make(map[string]int, len(starts))}
 	for i, m := range starts {

@@ -90,7 +90,7 @@ func (a *Agent) ServesDatabase(r state.Instance) bool {
 func (i *instances) sweepOnce(ctx context.Context) {
 	i.oneOffs.sweep.Do(func() {
 		if err := i.host.sweepOneOffs(ctx); err != nil {
-			i.cfg.Log.Debug("ending one-off instances", "err", err) // a new keeper has none
+			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a new keeper has none
 		}
 		i.sweep(ctx)
 	})

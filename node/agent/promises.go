@@ -73,7 +73,7 @@ func (a *Agent) askPromise(ctx context.Context, of promise) {
 	defer cancel()
 	until := a.host.boottime() + reconcile.LeaseTTL
 	if _, err := rpc.Ask(ctx, rpc.Promise, a.cfg.Peers, of.node, rpc.Text(of.component)); err != nil {
-		a.cfg.Log.Debug("asking a replica for its promise", "component", of.component, "err", err)
+		a.cfg.Log.Debug("cannot get a promise from a replica that it will not become the primary", "component", of.component, "err", err)
 		return
 	}
 	p := &a.promises

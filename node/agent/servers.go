@@ -125,7 +125,7 @@ func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
 	}
 	version, err := i.serverVersion(ctx, in)
 	if err != nil {
-		i.cfg.Log.Debug("asking a server for its version", "server", w.Name(), "err", err)
+		i.cfg.Log.Debug("cannot ask a database server for its version", "server", w.Name(), "err", err)
 		w.next = time.Now().Add(w.retry.Next())
 		return
 	}

@@ -145,7 +145,7 @@ func unverifiable(r state.Instance, snap state.Snapshot) error {
 	case r.Key == "":
 		return errors.New("the service is not deployed")
 	case !plan.Verifiable(r.Spec.Type):
-		return fmt.Errorf("a module of type %s cannot be isolated from the service's live data for a test restore", snap.Type)
+		return fmt.Errorf("a service of the type %q cannot be restored for a test without touching its live data", snap.Type)
 	}
 	return nil
 }

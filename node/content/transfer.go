@@ -130,7 +130,7 @@ func (c *Store) answer(send func(w http.ResponseWriter, r *http.Request, body []
 			return
 		}
 		if err != nil {
-			c.cfg.Log.Debug("sending objects", "to", r.RemoteAddr, "err", err)
+			c.cfg.Log.Debug("cannot send the files of a package or snapshot to another node", "to", r.RemoteAddr, "err", err)
 			panic(http.ErrAbortHandler)
 		}
 	}

@@ -90,7 +90,7 @@ func (r *Relay) serve(ctx context.Context, l net.Listener) {
 		}
 		r.conns.Go(func() {
 			if err := r.serveOne(ctx, c); err != nil {
-				r.cfg.Log.Debug("serving a relay", "err", err)
+				r.cfg.Log.Debug("cannot accept a connection that another node relays to a service", "err", err)
 				forward.Refuse(c, err)
 			}
 		})

@@ -161,7 +161,7 @@ func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call linesC
 		return peer.Read(resp, id, maxGathered)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("gathering", "call", call.Pattern, "node", s.NodeName(a.Node), "err", a.Err)
+			n.log.Debug("cannot fetch the events of another node", "call", call.Pattern, "node", s.NodeName(a.Node), "err", a.Err)
 			silent = append(silent, s.NodeName(a.Node))
 			continue
 		}

@@ -43,7 +43,7 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 		return n.peerLog(ctx, id, s.NodeName(id), q, missing)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("asking for a log", "node", s.NodeName(a.Node), "err", a.Err)
+			n.log.Debug("cannot fetch a service's log from another node", "node", s.NodeName(a.Node), "err", a.Err)
 			missing(s.NodeName(a.Node))
 			continue
 		}

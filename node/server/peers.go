@@ -214,7 +214,7 @@ func (n *Server) sendState(get func(http.Header, url.Values) (*state.State, erro
 			return
 		}
 		if err := codec.WriteState(w, s); err != nil {
-			n.cfg.Log.Debug("sending State", "err", err)
+			n.cfg.Log.Debug("cannot send the cluster's state to another node", "err", err)
 			panic(http.ErrAbortHandler)
 		}
 	}

@@ -66,7 +66,7 @@ func (n *Server) askObserved(ctx context.Context, s *state.State, instances []st
 	for _, a := range rpc.OnEach(ctx, callObserved.Within(patience), n.nodes, slices.Collect(maps.Keys(nodes)), rpc.None{}, tell(n.cfg.Agent.Observed)) {
 		if a.Err != nil {
 			unheard[a.Node] = true
-			n.cfg.Log.Debug("observing", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("cannot ask another node about its running services", "node", a.Node, "err", a.Err)
 		}
 		maps.Copy(all, ownedBy(a.Node, a.Value))
 	}

@@ -40,7 +40,7 @@ func (n *Server) askUnanswered(ctx context.Context, s *state.State, system strin
 	for _, a := range rpc.OnEach(ctx, callUnanswered.Within(patience), n.nodes, up, index, n.handleUnanswered) {
 		if a.Err != nil {
 			unheard[a.Node] = true
-			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("cannot ask another node about its shared ports", "node", a.Node, "err", a.Err)
 		}
 		for key, why := range a.Value {
 			if out[key] == nil {

@@ -25,7 +25,7 @@ func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]ke
 	out := map[string]map[int]keeper.AddressStatus{}
 	for _, a := range rpc.OnEach(ctx, callAddresses, n.nodes, have, rpc.None{}, n.ownAddresses) {
 		if a.Err != nil {
-			n.cfg.Log.Debug("asking for addresses", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("cannot ask another node about the ports of its services", "node", a.Node, "err", a.Err)
 		}
 		out[a.Node] = map[int]keeper.AddressStatus{}
 		for _, st := range a.Value {

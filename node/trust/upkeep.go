@@ -130,7 +130,7 @@ func (u *Upkeep) expel(s *state.State, e *expulsion) time.Time {
 		e.due = now.Add(forgetEvery)
 		if m.Status == mesh.StatusFailed || m.Status == mesh.StatusLeft {
 			if err := u.cfg.Mesh.Forget(m.ID); err != nil {
-				u.cfg.Log.Debug("forgetting a removed node", "node", m.ID, "err", err)
+				u.cfg.Log.Debug("cannot delete the record of a removed node", "node", m.ID, "err", err)
 			}
 		}
 	}

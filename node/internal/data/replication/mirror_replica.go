@@ -185,7 +185,7 @@ func (x *mirror) tell(ctx context.Context, err error) {
 	case ctx.Err() != nil:
 		return
 	case errors.As(err, &transient{}):
-		x.cfg.Log.Debug("keeping a mirror", "system", x.system, "err", err)
+		x.cfg.Log.Debug("cannot keep this node's copy of a mirrored disk running", "system", x.system, "err", err)
 		x.noteHoldup(&x.holdup, s, err)
 	case err != nil:
 		x.problem = x.complaint(x.problem, err)

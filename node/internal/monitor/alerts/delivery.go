@@ -86,7 +86,7 @@ func (a *Alerter) settle(ctx context.Context) {
 			continue
 		}
 		if err := a.recordAttempt(ctx, at); err != nil {
-			a.cfg.Log.Debug("recording a delivery", "receiver", name, "err", err)
+			a.cfg.Log.Debug("cannot record that an alert was sent to an alert receiver", "receiver", name, "err", err)
 			return
 		}
 		if l.attempt = nil; at.arrived() {

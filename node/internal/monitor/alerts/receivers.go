@@ -156,7 +156,7 @@ func (a *Alerter) test(ctx context.Context, s *state.State, r state.Receiver) st
 		return err.Error()
 	}
 	if err := a.record(ctx, health.Alerting{State: a.cfg.Known(), Now: now}.Delivered(notice, "")); err != nil {
-		a.cfg.Log.Debug("recording a test", "receiver", r.Name, "err", err)
+		a.cfg.Log.Debug("cannot record the result of a test of an alert receiver", "receiver", r.Name, "err", err)
 	}
 	return ""
 }

@@ -153,7 +153,7 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 	defer release()
 	stream, err := f.cfg.Mesh(ctx, req)
 	if !answered(err) {
-		f.cfg.Log.Debug("passing a connection through the mesh", "node", req.Node, "err", err)
+		f.cfg.Log.Debug("cannot forward a service's connection through the agents", "node", req.Node, "err", err)
 		return errNoWay
 	}
 	if err == nil {

@@ -43,7 +43,7 @@ func (m *Manager) tell(ctx context.Context, s *state.State, claims []serving.Cla
 	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
 	tooOld := errors.Is(err, keeper.ErrUnknownOp)
 	if err != nil && !tooOld {
-		m.cfg.Log.Debug("giving the floating addresses to the keeper", "err", err)
+		m.cfg.Log.Debug("cannot hand the floating addresses to the keeper process", "err", err)
 		return false
 	}
 	var obstacles []state.Obstacle

@@ -115,7 +115,7 @@ func (w *Watch) record(ctx context.Context, s *state.State, hosts []string) {
 		})
 	}
 	if err := lookUps.Wait(); err != nil {
-		w.cfg.Log.Debug("finding where the published hosts lead", "err", err)
+		w.cfg.Log.Debug("cannot find out to which nodes the published host names resolve", "err", err)
 	}
 }
 

@@ -54,7 +54,7 @@ func (w *Watch) look(ctx context.Context, damper *serving.Damper) {
 func (w *Watch) report(ctx context.Context, e state.Entrance) (done bool) {
 	err := w.cfg.Propose(ctx, state.ReportEntrance{Node: w.cfg.Node, Entrance: e})
 	if err != nil {
-		w.cfg.Log.Debug("reporting what keeps this node from serving", "err", err)
+		w.cfg.Log.Debug("cannot report why this node does not serve its ingresses", "err", err)
 	}
 	return err == nil
 }
