@@ -7,6 +7,7 @@
 //	HOME/isonomia.MARK/keeper     the keeper itself, in version 2 only
 //	HOME/isonomia.MARK/s-HASH     one per start, HASH of its id
 //	HOME/isonomia.MARK.chores/c-* one per build, verification or drill
+//	AGENT/isonomia-command.*      one per command that the agent runs for a system; that of a chore lies in the chore's group
 //
 // HOME is the cgroup of the agent that started the keeper. In version 2, a cgroup with processes cannot give
 // controllers to its children. HOME is then the nearest ancestor that can, so the groups lie beside the agent's.

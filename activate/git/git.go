@@ -72,6 +72,7 @@ func on(in activate.Instance, dir string) (work, error) {
 // command runs git, with no configuration but the repository's own.
 func (w work) command(args ...string) runner.Command {
 	return runner.Command{Program: "git", Dirs: programs(w.in), Args: append([]string{"--git-dir=" + w.dir}, args...), Timeout: longTimeout, User: w.owner.User(), View: &w.view,
+		System: w.in.System,
 		Env: []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_TERMINAL_PROMPT=0", "GIT_OPTIONAL_LOCKS=0", "GIT_NO_LAZY_FETCH=1",
 			"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*"}}
 }

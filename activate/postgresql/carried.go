@@ -24,6 +24,7 @@ const markStarted = "isonomia.started"
 // serverFor returns an instance's server. A carrier's socket admits only the user who owns it.
 func serverFor(in activate.Instance) server {
 	s := serverOf(in.Settings)
+	s.system = in.System
 	if in.CarrierSockets == "" {
 		return s
 	}

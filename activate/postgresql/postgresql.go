@@ -88,7 +88,9 @@ func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 			is, err := statusOf(ctx, e.Instance())
 			return is.open || pglocal.IsBusy(err), ctx.Err()
 		}
-		there, err := serverOf(e.Settings).databases(ctx, databaseOf(e.Instance()))
+		s := serverOf(e.Settings)
+		s.system = e.System
+		there, err := s.databases(ctx, databaseOf(e.Instance()))
 		return err == nil && there[""].open, ctx.Err()
 	})
 }

@@ -25,6 +25,7 @@ type server struct {
 	application, options         string       // of its sessions, if they differ from the usual ones
 	version                      int          // its major one; 0: not known yet
 	notices                      io.Writer    // gets the stderr of run; may be nil
+	system                       string       // for which its clients run; "": they reach no closed port
 	childless                    bool         // the psql of run can start no process, and so no shell
 }
 
@@ -55,7 +56,7 @@ func (s server) command(database, program string, args ...string) runner.Command
 	if filepath.IsAbs(s.socket) { // else it is an address
 		view.Sockets = []string{filepath.Join(s.socket, ".s.PGSQL."+s.port)}
 	}
-	return runner.Command{Program: program, Dirs: s.dirs, Args: args, Env: env, User: by, View: view, Timeout: dbserver.AskTimeout}
+	return runner.Command{Program: program, Dirs: s.dirs, Args: args, Env: env, User: by, View: view, System: s.system, Timeout: dbserver.AskTimeout}
 }
 
 // liftTimeouts turns off the timeouts that a server has, whatever its version. It returns no row.

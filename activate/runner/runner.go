@@ -48,8 +48,9 @@ type Command struct {
 	Args    []string // never a secret: everybody can read them
 	Env     []string // beside PATH, HOME, LANG, LC_ALL and TZ
 	Dir     string
-	User    *User // nil: as the agent
-	View    *View // nil: all that the user may see
+	User    *User  // nil: as the agent
+	View    *View  // nil: all that the user may see
+	System  string // the system for which it runs: see Enclosure
 	Timeout time.Duration
 	Stdin   io.Reader
 	Stdout  io.Writer // nil: dropped
@@ -165,13 +166,20 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	if target := realProgram(cmd.Path); target != cmd.Path && c.View != nil {
 		cmd.Path, c.Dirs = target, append(slices.Clone(c.Dirs), filepath.Dir(target))
 	}
-	ended, err := launch(ctx, cmd, c.View.with(cmd.Path, c.Dirs), c.Enter)
+	inside, err := c.enclosure(ctx)
 	if err != nil {
 		cancel()
 		return nil, failure(cmd, tail, err)
 	}
+	ended, err := launch(ctx, cmd, inside, c.View.with(cmd.Path, c.Dirs), c.Enter)
+	if err != nil {
+		cancel()
+		inside.Close()
+		return nil, failure(cmd, tail, err)
+	}
 	return func() error {
 		defer cancel()
+		defer inside.Close()
 		return failure(cmd, tail, <-ended)
 	}, nil
 }
@@ -205,12 +213,12 @@ func Pipe(ctx context.Context, c Command, keep func(r io.Reader) error) error {
 }
 
 // launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.
-func launch(ctx context.Context, cmd *exec.Cmd, v *View, enter func() error) (ended chan error, err error) {
+func launch(ctx context.Context, cmd *exec.Cmd, inside Enclosure, v *View, enter func() error) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
 	go func() {
 		ended <- ownthread.Run(func() error {
 			applyPriority(ctx)
-			err := ChoreOf(ctx).Start(cmd.SysProcAttr, func() error { return startIn(cmd, v, enter) })
+			err := inside.Start(cmd.SysProcAttr, func() error { return startIn(cmd, v, enter) })
 			if started <- err; err != nil {
 				return err
 			}

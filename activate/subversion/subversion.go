@@ -58,7 +58,8 @@ func on(in activate.Instance, dir string) (work, error) {
 }
 
 func (w work) command(program string, args ...string) runner.Command {
-	return runner.Command{Program: program, Dirs: []string{types.SubversionPrograms.In(w.in.Settings)}, Args: args, Timeout: longTimeout, User: w.owner.User(), View: &w.view}
+	return runner.Command{Program: program, Dirs: []string{types.SubversionPrograms.In(w.in.Settings)}, Args: args, Timeout: longTimeout, User: w.owner.User(), View: &w.view,
+		System: w.in.System}
 }
 
 // Prepare looks for the programs and the package's dumps.

@@ -78,6 +78,7 @@ func (s Server) inImage(c runner.Command) runner.Command {
 	}
 	c.View, c.Env = nil, slices.Concat(env, c.Env, []string{"LC_ALL=C", "PGHOST=" + toolSockets, "PGPORT=" + s.image.port})
 	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // or root would open /dev/null where the image decides what that is
+	c.System = s.In.System
 	c.Enter = s.image.Enter(confine.Bind{From: statedir.RealPath(string(s.Layout)), At: string(s.Layout)},
 		confine.Bind{From: s.Data(), At: s.image.DataDir}, confine.Bind{From: s.Sockets(), At: toolSockets})
 	return c

@@ -77,8 +77,8 @@ func (s Server) program(name string) string {
 // A client reaches the server as its superuser, if the server ran when Command was called.
 func (s Server) Command(program string, args ...string) runner.Command {
 	c := runner.Command{Program: s.program(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
-		View: &runner.View{Write: []string{string(s.Layout)}},
-		Env:  []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
+		View: &runner.View{Write: []string{string(s.Layout)}}, System: s.In.System,
+		Env: []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
 	if s.image != nil {
 		return s.inImage(c)
 	}

@@ -129,14 +129,19 @@ func (t *tail) add(line string) {
 // launch runs a sandbox's init from start to end. When it returns, no process of the sandbox is left: the kernel ends a
 // process namespace as a whole, and waits for it.
 func (b *sandbox) launch(ctx context.Context, spec initSpec, line func(string)) (st initStatus, err error) {
+	inside, err := runner.Enclose(ctx, b.system)
+	if err != nil {
+		return st, err
+	}
+	defer inside.Close()
 	err = ownthread.Run(func() (err error) { // the init dies with its parent, which is this thread for the kernel
-		st, err = b.runInit(ctx, spec, line)
+		st, err = b.runInit(ctx, inside, spec, line)
 		return err
 	})
 	return st, err
 }
 
-func (b *sandbox) runInit(ctx context.Context, spec initSpec, line func(string)) (initStatus, error) {
+func (b *sandbox) runInit(ctx context.Context, inside runner.Enclosure, spec initSpec, line func(string)) (initStatus, error) {
 	cmd, err := b.initCommand(ctx)
 	if err != nil {
 		return initStatus{}, err
@@ -152,7 +157,7 @@ func (b *sandbox) runInit(ctx context.Context, spec initSpec, line func(string))
 		}
 		return pipes.life.Close() // it ends what it started, then itself
 	}
-	if err := runner.ChoreOf(ctx).Start(cmd.SysProcAttr, cmd.Start); err != nil {
+	if err := inside.Start(cmd.SysProcAttr, cmd.Start); err != nil {
 		return initStatus{}, fmt.Errorf("start a sandbox: %w", err)
 	}
 	pipes.started()

@@ -50,11 +50,12 @@ const (
 //
 // and everything else read-only.
 type sandbox struct {
-	dir   paths
-	cache string
-	mode  isolation
-	uses  []string // names of packages of others
-	// network gives the build the machine's network. Without it, the build cannot reach even this machine's services.
+	dir    paths
+	system string
+	cache  string
+	mode   isolation
+	uses   []string // names of packages of others
+	// network gives the build the machine's network, as a service of its system has it. Without it, the build cannot reach even this machine's services.
 	network bool
 	uid     int // of the build, -1 for the agent's own
 	limits  limits
@@ -95,7 +96,7 @@ func (p paths) sharedCache() string { return filepath.Join(string(p), "build", "
 
 // newSandbox lays out empty directories. The caller has the builder's slot.
 func (b *Builder) newSandbox(ctx context.Context, system string, log func(string)) (*sandbox, error) {
-	box := &sandbox{dir: b.dir, cache: b.dir.cache(system), uid: -1, limits: b.limits.complete()}
+	box := &sandbox{dir: b.dir, system: system, cache: b.dir.cache(system), uid: -1, limits: b.limits.complete()}
 	if os.Geteuid() == 0 {
 		box.uid = sandboxUID
 	}

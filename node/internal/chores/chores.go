@@ -44,6 +44,7 @@ type chore struct {
 
 // Open returns the chores of the node with that data directory.
 func Open(dir string, emit func(api.Event)) *Set {
+	confine.EndCommands()
 	confine.RemoveChores(keeper.Groups(dir))
 	return &Set{dir: dir, emit: emit}
 }

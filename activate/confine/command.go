@@ -1,0 +1,91 @@
+package confine
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	commandPrefix = "isonomia-command."
+	commandTries  = 10 // another agent's EndCommands can remove a group before it is locked
+)
+
+// CommandGroup is the cgroup v2 of one command that the agent runs, with all that the command starts. The group has no limits of its own.
+// A nil CommandGroup leaves processes in the caller's group.
+type CommandGroup struct {
+	lock *os.File // the directory; the lock tells EndCommands that the group's agent is alive
+}
+
+// NewCommandGroup makes a group below that of a chore, or below the agent's own if chore is nil.
+func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
+	parent, err := commandsParent(chore)
+	if err != nil {
+		return nil, err
+	}
+	for range commandTries {
+		dir := filepath.Join(parent, commandPrefix+rand.Text())
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return nil, fmt.Errorf("make control group: %w", err)
+		}
+		if err := unix.Access(filepath.Join(dir, "cgroup.kill"), unix.F_OK); err != nil && isGroup(dir) {
+			rmdir(dir)
+			return nil, errors.New("the kernel cannot kill a control group, which needs Linux 5.14")
+		}
+		if lock := lockDir(dir); lock != nil {
+			return &CommandGroup{lock}, nil
+		}
+		rmdir(dir)
+	}
+	return nil, fmt.Errorf("cannot lock a new control group in %s", parent)
+}
+
+func commandsParent(chore *Chore) (string, error) {
+	if chore != nil {
+		return chore.dir, nil
+	}
+	return Of("self")
+}
+
+// Dir returns the group's directory.
+func (g *CommandGroup) Dir() string { return g.lock.Name() }
+
+// Receive sets up sys to fork into the group.
+func (g *CommandGroup) Receive(sys *syscall.SysProcAttr) {
+	if g != nil {
+		sys.UseCgroupFD = true
+		sys.CgroupFD = int(g.lock.Fd())
+	}
+}
+
+// Close kills the processes that are left, and removes the group. The calling thread must see the machine's files.
+func (g *CommandGroup) Close() {
+	if g == nil {
+		return
+	}
+	(&Group{dir: g.Dir()}).Kill()
+	rmdir(g.Dir())
+	g.lock.Close()
+}
+
+// EndCommands closes the groups that killed agents have left below this process's group.
+func EndCommands() {
+	own, err := Of("self")
+	if err != nil {
+		return
+	}
+	entries, _ := os.ReadDir(own) // without the directory there are none
+	for _, e := range entries {
+		if isCommand, _ := filepath.Match(commandPrefix+"*", e.Name()); !isCommand {
+			continue
+		}
+		if lock := lockDir(filepath.Join(own, e.Name())); lock != nil {
+			(&CommandGroup{lock}).Close()
+		}
+	}
+}

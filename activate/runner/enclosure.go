@@ -1,0 +1,81 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
+)
+
+// Enclosure keeps a command inside its system when there is no process of a service beside which it could run. Closed ports treat
+// the command as one of the system's services, and nothing that it starts outlives Close.
+//
+// That needs root and cgroup v2, and closed ports also need BPF. Without them the command runs like the agent's own programs.
+type Enclosure struct {
+	chore *confine.Chore
+	group *confine.CommandGroup
+}
+
+// Enclose makes an Enclosure, within the chore of ctx if there is one. With the system "", no closed port admits the command.
+func Enclose(ctx context.Context, system string) (Enclosure, error) {
+	e := Enclosure{chore: ChoreOf(ctx)}
+	can := machineSupport()
+	if !can.groups {
+		return e, nil
+	}
+	var err error
+	if e.group, err = confine.NewCommandGroup(e.chore); err != nil {
+		return Enclosure{}, err
+	}
+	if !can.stamps {
+		return e, nil
+	}
+	if err := sockhook.StampAll(e.group.Dir(), system); err != nil {
+		e.Close()
+		return Enclosure{}, fmt.Errorf("keep a command from the closed ports of other systems: %w", err)
+	}
+	return e, nil
+}
+
+// Start calls start, which forks with sys, so that the process begins in the enclosure. The caller runs on an ownthread.
+func (e Enclosure) Start(sys *syscall.SysProcAttr, start func() error) error {
+	return e.chore.Start(sys, func() error {
+		e.group.Receive(sys)
+		return start()
+	})
+}
+
+// Close kills what the command has left. Do not call it on a thread that has entered other mounts.
+func (e Enclosure) Close() { e.group.Close() }
+
+// enclosure returns that of c. A program with a View is enclosed even if its system is not known, because a model can choose the program.
+func (c Command) enclosure(ctx context.Context) (Enclosure, error) {
+	isAgentsOwn := c.System == "" && c.View == nil
+	if isAgentsOwn || c.Isolated && CanIsolate() {
+		return Enclosure{chore: ChoreOf(ctx)}, nil
+	}
+	return Enclose(ctx, c.System)
+}
+
+// support is what works on this machine. If that fails later, the command does not run.
+type support struct{ groups, stamps bool }
+
+var machineSupport = sync.OnceValue(func() support {
+	if os.Geteuid() != 0 {
+		return support{}
+	}
+	group, err := confine.NewCommandGroup(nil)
+	if err != nil {
+		return support{}
+	}
+	defer group.Close()
+	probe := exec.Command("/bin/sh", "-c", ":")
+	probe.SysProcAttr = &syscall.SysProcAttr{}
+	group.Receive(probe.SysProcAttr)
+	return support{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
+})
