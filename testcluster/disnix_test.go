@@ -106,7 +106,6 @@ func TestFromDisnix_Long(t *testing.T) {
 	edit(`service "legacy"`, busyboxJob+`service "legacy"`)
 	run(`Sent \d+ (B|bytes)`, "deploy", model, "--yes") // the node has the store paths of the new package
 	run("asked", "exec", "webapp", "--", "sh", "-c", "cat $STATE_DIRECTORY/lock")
-	run("-libc", "exec", "tools", "--", "bin/busybox", "ls", "/nix/store")
 	run("-libc/lib/libc.so", "logs", "look")
 	if r := c.Node(1).Exec(t.Context(), "/usr/bin/test", "-e", busyboxPath); r.Code != 1 {
 		t.Errorf("the node itself sees the closure: %+v", r)

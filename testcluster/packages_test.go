@@ -63,9 +63,8 @@ func TestPackages_Long(t *testing.T) {
 	deployed(t, c.Node(0).DeployDir(model("first")))
 	settledAnswers(t, c, 1, "first")
 	hello("first")
-	if r := c.Node(0).CLI(t.Context(), "exec", "tools", "--", "sh", "-c", "bin/hello; id -u"); r.Stdout != "built with first\n65534\n" {
-		t.Errorf("a shell among the files: %q, %v", r.Stdout, r.Failure())
-	}
+	says(t, cli(t, c.Node(0), "exec", "tools", "--", "id"), ExitUsage, "no program to enter")
+	says(t, cli(t, c.Node(0), "cp", "tools:/etc/passwd", "-"), ExitUsage, "no program to enter")
 	s, err := c.Node(0).Status()
 	if err != nil || len(s.Instances) != 4 {
 		t.Fatalf("%s, %v", phases(s), err)

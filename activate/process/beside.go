@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -53,6 +54,7 @@ func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
 }
 
 // RunFor runs the command with the programs, directory and user of c. It is for services that have data but no process.
+// If c names a system, the command runs inside that: see runInside.
 func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err error) {
 	if program, err := runner.Find(b.Argv[0], c.Dirs...); err == nil {
 		b.Argv = append([]string{program}, b.Argv[1:]...)
@@ -63,22 +65,64 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 		env = append(env, "TERM="+b.Terminal)
 	}
 	dir = cmp.Or(b.Dir, dir)
-	var argv []string
 	sys := &syscall.SysProcAttr{Setsid: true, Setctty: b.Terminal != "", Pdeathsig: syscall.SIGKILL}
 	sys.Credential = b.credentialFor(c)
-	err = ownthread.Run(func() (err error) {
-		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil && c.Enter != nil {
-			err = c.Enter()
+	return runInside(ctx, c, sys, func() (int, error) {
+		argv, err := resolve(dir, b.Argv, env)
+		if err != nil {
+			return 0, err
 		}
-		if err == nil {
-			argv, err = resolve(dir, b.Argv, env)
+		return runUntil(ctx, &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr})
+	})
+}
+
+// runInside calls run, which forks with sys and waits. If c names a system, the process is in a runner.Enclosure, sees only the
+// processes that it starts, and leaves none behind.
+func runInside(ctx context.Context, c runner.Command, sys *syscall.SysProcAttr, run func() (int, error)) (code int, err error) {
+	var inside runner.Enclosure
+	if c.System != "" {
+		if inside, err = runner.Enclose(ctx, c.System); err != nil {
+			return 0, err
 		}
-		if err == nil {
-			code, err = runUntil(ctx, &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr})
+	}
+	defer inside.Close()
+	err = ownthread.Run(func() error {
+		end, err := prepareThread(c, sys)
+		if err != nil {
+			return err
 		}
-		return err
+		defer end()
+		return inside.Start(sys, func() (err error) {
+			code, err = run()
+			return err
+		})
 	})
 	return code, err
+}
+
+// prepareThread gives the calling thread's children the namespaces of c. end kills the processes in them.
+func prepareThread(c runner.Command, sys *syscall.SysProcAttr) (end func(), err error) {
+	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+		return nil, err
+	}
+	if c.Enter != nil {
+		if err := c.Enter(); err != nil {
+			return nil, err
+		}
+	}
+	if c.System == "" {
+		return func() {}, nil
+	}
+	first, end, err := runner.OwnProcesses()
+	if err != nil || first == 0 {
+		return end, err
+	}
+	if err := enterNamespaces(procOf(first)); err != nil {
+		end()
+		return nil, err
+	}
+	sys.Pdeathsig = 0 // the child cannot see its parent, and would take it for dead; the namespace ends with the agent
+	return end, nil
 }
 
 // unheard are the variables of the service's program that the command does not inherit.
@@ -164,7 +208,10 @@ func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("run %q: %w", cmd.Args[0], err)
 	}
-	confine.SetScore(cmd.Process.Pid, max(confine.Score(), 0)) // the agent's may be lower
+	_ = ownthread.Run(func() error { // the /proc of this thread may be that of another process namespace
+		confine.SetScore(cmd.Process.Pid, max(confine.Score(), 0)) // the agent's may be lower
+		return nil
+	})
 	stop := context.AfterFunc(ctx, func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGHUP)
 		time.AfterFunc(time.Second, func() { _ = cmd.Process.Kill() })
@@ -205,7 +252,11 @@ func credentialOf(proc string) (*syscall.Credential, error) {
 }
 
 // enterNamespaces moves this thread, and so its children, into the namespaces of a process.
-func enterNamespaces(proc string) error {
+func enterNamespaces(process string) error {
+	proc, err := liveThread(process)
+	if err != nil {
+		return err
+	}
 	for _, ns := range []string{"net", "ipc", "uts", "pid", "mnt"} {
 		there, err := os.Readlink(filepath.Join(proc, "ns", ns))
 		here, _ := os.Readlink("/proc/thread-self/ns/" + ns)
@@ -230,16 +281,36 @@ func enterNamespaces(proc string) error {
 	return nil
 }
 
+// liveThread returns the directory of a process, or of another of its threads if the first has exited. A thread that has exited is in no
+// namespace, so a command beside it would stay in those of the machine.
+func liveThread(proc string) (string, error) {
+	isAlive := func(thread string) bool {
+		_, err := os.Readlink(filepath.Join(thread, "ns", "mnt"))
+		return !errors.Is(err, os.ErrNotExist)
+	}
+	if isAlive(proc) {
+		return proc, nil
+	}
+	threads, _ := filepath.Glob(filepath.Join(proc, "task", "*")) // the pattern is valid
+	if i := slices.IndexFunc(threads, isAlive); i >= 0 {
+		return threads[i], nil
+	}
+	return "", activate.ErrNotRunning
+}
+
 // OpenTerminal opens a pseudo-terminal and returns its master and slave.
 func OpenTerminal() (ours, theirs *os.File, err error) {
 	ours, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a terminal: %w", err)
 	}
-	n, err := unix.IoctlGetInt(int(ours.Fd()), unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(int(ours.Fd()), unix.TIOCSPTLCK, 0)
-	}
+	var n int
+	err = withDescriptor(ours, func(fd int) (err error) {
+		if n, err = unix.IoctlGetInt(fd, unix.TIOCGPTN); err != nil {
+			return err
+		}
+		return unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
+	})
 	if err == nil {
 		theirs, err = os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|unix.O_NOCTTY, 0)
 	}
@@ -252,5 +323,20 @@ func OpenTerminal() (ours, theirs *os.File, err error) {
 
 // ResizeTerminal sets the size of a terminal.
 func ResizeTerminal(t *os.File, rows, columns uint16) error {
-	return unix.IoctlSetWinsize(int(t.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
+	return withDescriptor(t, func(fd int) error {
+		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
+	})
+}
+
+// withDescriptor calls use with the descriptor of f. f.Fd would make the file blocking, and so turn off its deadlines.
+func withDescriptor(f *os.File, use func(fd int) error) error {
+	raw, err := f.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failed error
+	if err := raw.Control(func(fd uintptr) { failed = use(int(fd)) }); err != nil {
+		return err
+	}
+	return failed
 }

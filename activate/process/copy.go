@@ -84,7 +84,10 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 		defer f.Close()
 		cmd.ExtraFiles = append(cmd.ExtraFiles, f)
 	}
-	return runUntil(ctx, cmd)
+	if pid != 0 {
+		return runUntil(ctx, cmd)
+	}
+	return runInside(ctx, runner.Command{System: shell.System}, cmd.SysProcAttr, func() (int, error) { return runUntil(ctx, cmd) })
 }
 
 func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) {

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -15,6 +14,10 @@ func Shell(a *Agent, r state.Instance, withCommand bool) (runner.Command, error)
 	c, err := shellOf(a, r)
 	if asRoot := c.User == nil || c.User.UID == 0; asRoot && !a.cfg.Allowed.Root && (withCommand || !c.Closed) {
 		c.User = runner.Nobody()
+	}
+	// A module manages the machine's own processes, whose numbers must mean the same in its shell.
+	if managesMachine := r.Spec.Type == types.Dysnomia && a.cfg.Allowed.Root; !managesMachine {
+		c.System = r.System
 	}
 	return c, err
 }
@@ -29,13 +32,6 @@ func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 		return own.Shell(in)
 	}
 	c := runner.Command{Program: "sh"}
-	if r.Spec.Type == types.Package || r.Spec.Type == types.SystemdUnit { // nobody in particular owns these files, and the caller may not be root here
-		c.Dir, c.User = in.Package, runner.Nobody()
-		if closures := confine.Closures(in.Package); closures != nil && confine.CanView() {
-			c.Enter = func() error { return confine.EnterClosures(closures) }
-		}
-		return c, nil
-	}
 	if types.Runs(r.Spec.Type) || !types.Of(r.Spec.Type).StateDir && !types.Of(r.Spec.Type).Owner {
 		return c, nil
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -43,7 +44,13 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 	target.Env = req.Env
 	target.Workdir = req.Workdir
 	n.tellSession(r, inst, req.User, filepath.Base(append(req.Command, target.Shell.Program)[0])+" was run")
-	return serveSession(context.Background(), w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+	ctx := context.Background()
+	if target.PID == 0 { // a command beside a process ends with that process
+		var done func()
+		ctx, done = n.while(ctx, inst, func(s *state.State) bool { return isActive(s.Instances.At(inst.Key)) })
+		defer done()
+	}
+	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
 		return target.Exec(ctx, b, req.Command)
 	})
 }
@@ -85,11 +92,36 @@ func (n *Server) target(ctx context.Context, inst state.Instance, user string, w
 	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
 		return t, n.noProcess(inst)
 	}
+	if t.PID == 0 {
+		if err := refuseWithoutProgram(inst); err != nil {
+			return t, err
+		}
+	}
 	if t.Shell, err = agent.Shell(n.cfg.Agent, inst, withCommand); err != nil {
 		return t, err
 	}
 	t.Given, err = n.cfg.Agent.Environment(ctx, inst.Key)
 	return t, err
+}
+
+// refuseWithoutProgram returns an error for an instance without a process, unless the instance has data of its own to work on.
+func refuseWithoutProgram(inst state.Instance) error {
+	var why, hint string
+	switch inst.Spec.Type {
+	case types.Package:
+		why = "consists only of deployed files"
+		hint = "To read the files, use a service that mounts or uses them. To change the files, edit them in your project and deploy again."
+	case types.Mirror:
+		why = "is a disk"
+		hint = "Use a service whose data are on the disk."
+	case types.SystemdUnit:
+		why = "is a systemd unit without a main process"
+		hint = "Use systemctl and journalctl on the service's node."
+	default:
+		return nil
+	}
+	return &api.Error{Code: api.CodeUsage, Where: inst.Service, Hint: hint,
+		Message: fmt.Sprintf("%s %s, so exec, run and cp have no program to enter", inst.Service, why)}
 }
 
 func isActive(r state.Instance) bool { return r.Phase == state.Active }

@@ -67,7 +67,7 @@ func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.
 	go func() {
 		defer close(left)
 		defer cancel()
-		s.feed(from)
+		s.feed(from, to)
 	}()
 	var outputs sync.WaitGroup
 	for kind, f := range s.outputs {
@@ -134,8 +134,27 @@ func (s *streams) close(files []*os.File) {
 	}
 }
 
+// callerProbe is how often a session asks whether its caller is still there, while the command does not read its input.
+const callerProbe = 500 * time.Millisecond
+
+// write gives input to the command, and fails only if the caller has gone. The end of the connection lies behind the input that
+// waits, so only sending can notice it. Otherwise a command that reads nothing would outlive the revocation of its user.
+func (s *streams) write(p []byte, to *api.Frames) error {
+	for {
+		_ = s.input.SetWriteDeadline(time.Now().Add(callerProbe))
+		n, err := s.input.Write(p)
+		if !errors.Is(err, os.ErrDeadlineExceeded) { // a command may close its stdin and go on
+			return nil
+		}
+		p = p[n:]
+		if err := to.Send(api.FrameOutput, nil); err != nil {
+			return err
+		}
+	}
+}
+
 // feed passes the caller's input to the command, until the caller disconnects.
-func (s *streams) feed(from io.Reader) {
+func (s *streams) feed(from io.Reader, to *api.Frames) {
 	for {
 		kind, p, err := api.ReadFrame(from)
 		switch {
@@ -144,7 +163,9 @@ func (s *streams) feed(from io.Reader) {
 		case kind == api.FrameInput && len(p) == 0 && s.terminal == "":
 			_ = s.input.Close()
 		case kind == api.FrameInput:
-			_, _ = s.input.Write(p) // a command may close its stdin and go on
+			if s.write(p, to) != nil {
+				return
+			}
 		case kind == api.FrameSize:
 			var size api.TerminalSize
 			if json.Unmarshal(p, &size) == nil && s.terminal != "" {

@@ -2,7 +2,10 @@ package session
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,6 +52,23 @@ func TestBackgroundOutputEnds(t *testing.T) {
 		req := api.ExecRequest{Command: []string{"/bin/sh", "-c", script}}
 		if code, _, err := Run(input, api.NewFrames(io.Discard), req, 0, runner.Command{}); code != 0 || err != nil {
 			t.Errorf("%s: exit %d, %v", script, code, err)
+		}
+	}
+}
+
+// TestSessionEndsWithItsCaller: the command reads nothing, so the end of the connection lies behind input that waits.
+func TestSessionEndsWithItsCaller(t *testing.T) {
+	t.Parallel()
+	for _, terminal := range []*api.TerminalSize{nil, {Rows: 24, Columns: 80}} {
+		var input bytes.Buffer
+		if err := api.NewFrames(&input).Copy(api.FrameInput, strings.NewReader(strings.Repeat("line\n", maxUnread))); !errors.Is(err, io.EOF) {
+			t.Fatal(err)
+		}
+		gone, output := io.Pipe()
+		gone.Close()
+		req := api.ExecRequest{Command: []string{"sleep", "20"}, Terminal: terminal}
+		if code, _, err := Run(&input, api.NewFrames(output), req, 0, runner.Command{}); code != 128+int(syscall.SIGHUP) || err != nil {
+			t.Errorf("terminal %v: exit %d, %v", terminal, code, err)
 		}
 	}
 }
