@@ -241,6 +241,9 @@ func probeCommand(in activate.Instance) (probe, error) {
 		sys.Credential = &syscall.Credential{Uid: id.user.UID, Gid: id.user.GID, Groups: id.user.Groups}
 	}
 	return func(ctx context.Context, pid int) error {
+		if pid == 0 { // the command would run outside the service
+			return activate.ErrNotRunning
+		}
 		if isContainer(in) {
 			return probeContainer(ctx, pid, argv, env)
 		}
@@ -248,7 +251,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 		cmd.Env, cmd.Dir = env, inCopy(in, workDir(in))
 		attr := sys
 		cmd.SysProcAttr = &attr
-		if l := in.Spec.Launch; pid != 0 && (l.Image || l.Own != "" || id.user != nil) { // there it finds the service's own port numbers, and its children end with the service
+		if l := in.Spec.Launch; l.Image || l.Own != "" || id.user != nil { // there it finds the service's own port numbers, and its children end with the service
 			defer bornBeside(&attr, pid)()
 		}
 		return ownthread.Run(func() error { return runProbe(ctx, cmd, pid) }) // PDEATHSIG fires when the thread that forked ends
@@ -257,7 +260,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 
 // runProbe runs cmd and whatever it starts in its process group, until ctx ends. It sees the files that the process pid sees.
 func runProbe(ctx context.Context, cmd *exec.Cmd, pid int) error {
-	if pid != 0 && os.Geteuid() == 0 {
+	if os.Geteuid() == 0 {
 		if err := enterNamespaces(filepath.Join("/proc", strconv.Itoa(pid))); err != nil {
 			return err
 		}

@@ -481,8 +481,12 @@ func TestAConnectionToItselfIsSeen(t *testing.T) {
 func TestCommandProbePassesWhileItsOutputIsOpen(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	in := r.sh("a", "")
+	in := r.sh("a", "exec sleep 1000")
 	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", "sleep 1000 & exit 0"}, Timeout: time.Hour}
+	if err := r.Check(t.Context(), in); !errors.Is(err, activate.ErrNotRunning) {
+		t.Errorf("without a process beside which the command could run: %v", err)
+	}
+	r.mustStart(in)
 	if err := r.Check(t.Context(), in); err != nil {
 		t.Error(err)
 	}
@@ -491,12 +495,10 @@ func TestCommandProbePassesWhileItsOutputIsOpen(t *testing.T) {
 func TestCommandProbeEndsWithItsChildren(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	in := r.sh("a", "")
+	in := r.sh("a", "exec sleep 1000")
+	r.mustStart(in)
 	noted := filepath.Join(in.StateDir, "child")
 	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", `echo stuck; sleep 1000 & echo $! >"$0"; wait`, noted}, Timeout: time.Hour}
-	if err := os.MkdirAll(in.StateDir, 0o755); err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
