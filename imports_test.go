@@ -83,7 +83,7 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/klauspost/compress/... github.com/zeebo/blake3", "snapshotstore/... internal/backup/... internal/upload cli/... node/server node/internal/net/ingress"},
 	{"filippo.io/age/...", "internal/backup/repository node/trust"},
 	{"github.com/minio/minio-go/... github.com/pkg/sftp", "internal/backup/remote"},
-	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/address activate/internal/net/... node/internal/data/drill/sandbox internal/net/floating"},
+	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/address activate/internal/net/... node/internal/data/drill/sandbox internal/net/floating internal/net/localsock"},
 	{"github.com/mdlayher/...", "internal/net/floating"},
 	{"github.com/libdns/...", "node/internal/net/dnsprovider"},
 	{"github.com/moby/... github.com/opencontainers/runtime-spec/...", "activate/internal/oci activate/process"},

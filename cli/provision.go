@@ -91,6 +91,7 @@ func (f *sshFlags) options(ctx context.Context, c *console, args []string) (o pr
 func newNodeAddCommand(c *console) *cobra.Command {
 	var f sshFlags
 	var o provision.AddOptions
+	var closeNodePorts bool
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]USER@HOST...",
 		Short: "Install Isonomia on machines, and add them to a cluster",
@@ -121,6 +122,9 @@ func newNodeAddCommand(c *console) *cobra.Command {
 					return usagef("for example --install postgresql,python3-venv", "--install %q is not the name of a package", name)
 				}
 			}
+			if cmd.Flags().Changed("close-node-ports") {
+				o.CloseNodePorts = &closeNodePorts
+			}
 			if c.canAsk && !c.json && !cmd.Flags().Changed("containers") {
 				o.Offer = func(nodes []string) (bool, error) { return c.offerRuntime(cmd.Context(), nodes) }
 			}
@@ -143,6 +147,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")
 	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the Linux distribution, with apt-get or dnf (repeatable)")
 	flags.BoolVar(&o.Runtime, "containers", false, "install runc on machines that have no container runtime; with --containers=false, neither install it nor ask")
+	flags.BoolVar(&closeNodePorts, "close-node-ports", false, "keep containers from the ports of each new machine's own programs; --close-node-ports=false leaves them open (default: close them on machines with an active firewall)")
 	flags.StringVar(&o.Person, "as", "", "your user `NAME` in a new cluster (default: your user name on this computer)")
 	flags.StringVar(&o.KeyFile, "recovery-key-file", "", "write the recovery key of a new cluster to this new `FILE` (default: a file next to your saved login)")
 	_ = cmd.MarkFlagFilename("recovery-key-file")

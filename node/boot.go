@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -107,6 +108,9 @@ func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]s
 	}
 	if runtime := workingRuntime(cfg, announced); runtime != "" {
 		n.Attributes[state.AttrRuntime] = runtime
+	}
+	if cfg.CloseNodePorts {
+		n.Attributes[plan.AttrClosesNodePorts] = "yes"
 	}
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen

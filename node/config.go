@@ -53,6 +53,8 @@ type Config struct {
 	Timing     time.Duration // raft's heartbeat timeout; default 250 ms
 	// IngressAddress is the only IP address on which ingresses are served; default: all.
 	IngressAddress string
+	// CloseNodePorts keeps containers from the ports of the machine's own programs, except through host-gateway.
+	CloseNodePorts bool
 
 	// CheckImages asks registries for newer images when the dashboard requests that. It is optional.
 	CheckImages server.ImageChecker
@@ -91,6 +93,7 @@ type configFile struct {
 	IngressHTTPSPort  int               `hcl:"ingress_https_port,optional"`
 	IngressAddress    string            `hcl:"ingress_address,optional"`
 	AllowUpstreams    []string          `hcl:"allow_upstreams,optional"`
+	CloseNodePorts    bool              `hcl:"close_node_ports,optional"`
 }
 
 // ErrTokenFile means that only the token_file of a configuration could not be read. LoadConfig returns the rest with it.
@@ -111,7 +114,7 @@ func LoadConfig(path string) (Config, error) {
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
 		HTTPS:   server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
-		Ingress: IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort}, IngressAddress: f.IngressAddress,
+		Ingress: IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort}, IngressAddress: f.IngressAddress, CloseNodePorts: f.CloseNodePorts,
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
 		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths, Owners: f.AllowOwners, Upstreams: f.AllowUpstreams}}
 	if f.TokenFile != "" {

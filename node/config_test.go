@@ -36,11 +36,12 @@ token_file = "`+token+`"
 attributes = { zone = "a", disk = "ssd" }
 log_format = "json"
 allow_root = true
+close_node_ports = true
 allow_capabilities = ["NET_RAW"]
 allow_paths = ["/media"]
 `))
 	want := Config{Dir: "/srv/isonomia", Bind: "0.0.0.0:7000", Advertise: "10.0.0.1:7000", Name: "m1", Join: []string{"10.0.0.2:7000", "m3:7000"},
-		Token: "iso1.secret", Attributes: map[string]string{"zone": "a", "disk": "ssd"}, Allowed: rights.Allowed{Root: true, Capabilities: []string{"NET_RAW"}, Paths: []string{"/media"}}, LogFormat: "json"}
+		Token: "iso1.secret", Attributes: map[string]string{"zone": "a", "disk": "ssd"}, Allowed: rights.Allowed{Root: true, Capabilities: []string{"NET_RAW"}, Paths: []string{"/media"}}, LogFormat: "json", CloseNodePorts: true}
 	if diff := cmp.Diff(want, got, cmpopts.IgnoreUnexported(Config{})); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}

@@ -25,6 +25,9 @@ func FindAgent(dir string) doctor.Process {
 	return machine.FindAgent(paths(dir).socket(), paths(dir).lock())
 }
 
+// ActiveFirewall returns the name of a firewall that drops this machine's incoming connections by default, or "".
+func ActiveFirewall(ctx context.Context) string { return machine.ActiveFirewall(ctx) }
+
 // Examine tries what an agent with that configuration needs, also the way to its peers and to further HOST:PORTs. An
 // agent may be running. Without cfg.Bind, it tries the port that the node had last.
 func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed {
@@ -49,6 +52,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 			n.Machine = machine.TryKernel(n.Agent.PID)
 			n.Disk = machine.TryDisk(ctx, cfg.Dir, n.Machine)
 		})
+		local.Go(func() { n.ActiveFirewall = ActiveFirewall(ctx) })
 		if n.Member, n.Left = machine.Exists(dir.cluster()), machine.Exists(dir.join(leftFile)); n.Member {
 			as, n.IdentityErr = dir.surveyor()
 			local.Go(func() { n.Keeper = machine.AskKeeper(ctx, cfg.Dir) })
@@ -72,7 +76,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 
 func (c Config) public() doctor.Settings {
 	return doctor.Settings{Dir: c.Dir, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, AttributeNames: slices.Sorted(maps.Keys(c.Attributes)),
-		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths}
+		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths, CloseNodePorts: c.CloseNodePorts}
 }
 
 // surveyor loads a member's keys as its agent would, but creates none.

@@ -30,9 +30,24 @@ func (k *keeper) connect(in *instance, namespace *os.File) error {
 	if err := sockhook.GiveNameServer(group); err != nil {
 		return err
 	}
-	_, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host}, namespace)
+	_, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
+		HostGateway: s.usesHostGateway()}, namespace)
 	k.publish(s)
 	return err
+}
+
+func (s Spec) usesHostGateway() bool {
+	return strings.Contains(s.Launch.Container.ExtraHosts, state.HostGateway+" ")
+}
+
+// logFor writes a line to the log of a start.
+func (k *keeper) logFor(start, line string) {
+	k.mu.Lock()
+	in := k.instances[start]
+	k.mu.Unlock()
+	if in != nil {
+		in.out.say("%s", line)
+	}
 }
 
 // publish lets addresses and the proxy reach a start, if it has a gateway.
@@ -44,7 +59,7 @@ func (k *keeper) publish(s Spec) {
 }
 
 func (k *keeper) openEntries() {
-	if err := k.gateways.listen(handoff.Dir(k.home.dir), k.dialEntry); err != nil {
+	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialEntry, Sender: k.network.hooks.Sender}); err != nil {
 		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
 }
@@ -67,7 +82,7 @@ func (k *keeper) disconnect(in *instance) {
 }
 
 // listen opens the socket of handoff.Enter, unless it is open.
-func (g *gateways) listen(dir string, dial func(handoff.Entry) (net.Conn, error)) error {
+func (g *gateways) listen(dir string, answers handoff.Keeper) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
@@ -79,7 +94,7 @@ func (g *gateways) listen(dir string, dial func(handoff.Entry) (net.Conn, error)
 		if g.entries, err = net.ListenUnix("unixpacket", &net.UnixAddr{Name: path}); err != nil {
 			return err
 		}
-		go serveEntries(g.entries, dial)
+		go serveEntries(g.entries, answers)
 		if err := os.Chmod(path, 0o600); err != nil || os.Geteuid() != 0 {
 			return err
 		}
@@ -97,7 +112,7 @@ func (g *gateways) closeEntries() {
 	}
 }
 
-func serveEntries(l *net.UnixListener, dial func(handoff.Entry) (net.Conn, error)) {
+func serveEntries(l *net.UnixListener, answers handoff.Keeper) {
 	for {
 		switch c, err := l.AcceptUnix(); {
 		case errors.Is(err, net.ErrClosed):
@@ -105,7 +120,7 @@ func serveEntries(l *net.UnixListener, dial func(handoff.Entry) (net.Conn, error
 		case err != nil:
 			time.Sleep(10 * time.Millisecond) // out of descriptors
 		default:
-			go handoff.AnswerEntry(c, dial)
+			go handoff.AnswerEntry(c, answers)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k.addresses.Count(g.Root)
 	k.proxy, k.floating = newProxy(h.dir, c, log, k.openEntries), floating.NewSet(log)
 	k.openNetwork()
-	k.gateways.Set = gateway.NewSet(k.network.hooks)
+	k.gateways.Set = gateway.NewSet(k.network.hooks, k.logFor)
 	k.loadAllowance()
 	return k
 }

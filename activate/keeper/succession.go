@@ -376,7 +376,11 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if err := k.network.hooks.Adopt(w.Hooks); err != nil {
 		k.log.Error("cannot take over the redirects and closed ports from the previous keeper process", "error", err)
 	}
-	if err := k.gateways.Adopt(w.Gateways); err != nil {
+	hostGateway := map[string]bool{}
+	for _, b := range w.Starts {
+		hostGateway[b.Spec.ID] = b.Spec.usesHostGateway()
+	}
+	if err := k.gateways.Adopt(w.Gateways, hostGateway); err != nil {
 		k.log.Error("cannot take over the networks of containers from the previous keeper process", "error", err)
 	}
 	for _, b := range w.Starts {

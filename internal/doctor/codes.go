@@ -74,6 +74,9 @@ const (
 	// If no agent is running, binds the agent's UDP port, and fails if that is not possible. If an agent is running, connects to the
 	// address that the agent advertises, and warns if the agent does not answer.
 	CodePort Code = "port"
+	// If the machine has an active firewall, checks that the node [closes its own ports](../guides/NETWORK.md#the-nodes-own-ports) to
+	// containers. Otherwise the result is a note.
+	CodeNodePorts Code = "node_ports"
 	// Checks that the agent answers within 8 seconds, and fails otherwise. A stopped agent, or an agent of a different version than the
 	// command, is a warning.
 	CodeAgent Code = "agent"

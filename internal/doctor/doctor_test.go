@@ -139,3 +139,24 @@ func FuzzPublicLog(f *testing.F) {
 		}
 	})
 }
+
+func TestOpenNodePortsBehindAFirewallAreAdvice(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		firewall string
+		closed   bool
+		want     Status
+	}{{"", false, ""}, {"ufw", false, Note}, {"ufw", true, OK}} {
+		o := sound()
+		o.Node.ActiveFirewall, o.Node.CloseNodePorts = c.firewall, c.closed
+		var got Status
+		for _, f := range Judge(o).Findings {
+			if f.Code == CodeNodePorts {
+				got = f.Status
+			}
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

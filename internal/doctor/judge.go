@@ -82,6 +82,7 @@ func (j *judge) node(n Node) {
 		j.addf(CodeIdentity, OK, "the node's key and its cluster.json file are valid")
 	}
 	j.port(n)
+	j.nodePorts(n)
 	j.agent(n)
 	switch k := n.Keeper; {
 	case k.Err != nil:
@@ -94,6 +95,20 @@ func (j *judge) node(n Node) {
 }
 
 const noServices = "No service can be started or stopped on this node."
+
+func (j *judge) nodePorts(n Node) {
+	switch {
+	case n.CloseNodePorts:
+		j.addf(CodeNodePorts, OK, "the ports of this machine's own programs are closed to containers")
+	case n.ActiveFirewall != "":
+		remedy := "isonomia agent --help  # restart the agent with --close-node-ports"
+		if n.File != "" {
+			remedy = "${EDITOR:-vi} " + shellword.Quote(n.File) + "  # set close_node_ports = true, and restart the agent"
+		}
+		j.addf(CodeNodePorts, Note, "the firewall (%s) does not apply to containers, and this node does not close its own ports to them", n.ActiveFirewall).
+			advise("Containers can connect to this machine's own servers, also at ports that the firewall blocks.", remedy)
+	}
+}
 
 func (j *judge) port(n Node) {
 	_, port, _ := net.SplitHostPort(n.Bind)

@@ -27,13 +27,14 @@ type Node struct {
 	Machine *Machine // nil if there is an Owner
 	Disk    *Disk    // the same
 
-	Member      bool
-	Left        bool
-	IdentityErr error
-	PortErr     error
-	PortTried   bool
-	Firewall    string // the program that manages it; "" if none is known
-	Unit        bool   // systemd has a unit for the agent
+	Member         bool
+	Left           bool
+	IdentityErr    error
+	PortErr        error
+	PortTried      bool
+	Firewall       string // the program that manages it; "" if none is known
+	ActiveFirewall string // the one that drops incoming connections by default; "" if none is seen
+	Unit           bool   // systemd has a unit for the agent
 
 	Agent  Process
 	Keeper Keeper
@@ -50,6 +51,7 @@ type Settings struct {
 	AllowRoot         bool     `json:"allow_root"`
 	AllowCapabilities []string `json:"allow_capabilities,omitempty"`
 	AllowPaths        []string `json:"allow_paths,omitempty"`
+	CloseNodePorts    bool     `json:"close_node_ports,omitempty"`
 }
 
 // Process is an agent's.

@@ -139,6 +139,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	}
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
+	p.Warnings = append(p.Warnings, p.tellHostGateways(s)...)
 	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s), p.tellMissingFiles(s, m), p.tellNeighbours(s), p.tellLostLogins(s, m), p.tellRelays(s, wanted), p.tellFormerPorts(s))
 	return p
 }

@@ -65,6 +65,9 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		switch {
 		case err == nil:
 			a.addresses.keeperRenewed()
+			if routes, ok := a.cfg.Routes.(keeperFollower); ok {
+				routes.KeeperRenewed()
+			}
 			a.wake()
 			a.cfg.Log.Info("the keeper process, which supervises services, now runs this release")
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper process, which supervises services, now runs this release; the services kept running"})

@@ -17,6 +17,9 @@ type Routes interface {
 	Await(ctx context.Context, s *state.State)
 }
 
+// keeperFollower is a Routes that wants to know when the keeper runs another program, which may understand more of the routes.
+type keeperFollower interface{ KeeperRenewed() }
+
 func (a *Agent) followRoutes(ctx context.Context, s *state.State) {
 	if a.cfg.Routes != nil {
 		ill, _ := a.own.conditions()

@@ -51,6 +51,8 @@ func (i *installer) take(ctx context.Context, req provision.Request) (err error)
 			err = i.install(ctx)
 		case provision.StepConfigure:
 			err = i.configure(ctx)
+		case provision.StepCloseNodePorts:
+			err = i.closeNodePorts()
 		case provision.StepBootstrap, provision.StepJoin:
 			err = i.prepare(ctx, step, req)
 		case provision.StepStart:
@@ -160,6 +162,14 @@ func (i *installer) configure(ctx context.Context) error {
 		return err
 	}
 	return i.write(unitFile, strings.NewReader(printed), 0o644)
+}
+
+func (i *installer) closeNodePorts() error {
+	text, err := textfile.ReadFile(configFile, textfile.MaxSetting)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return i.write(configFile, strings.NewReader(string(text)+"\nclose_node_ports = true\n"), 0o644)
 }
 
 // prepare tells the next agent to bootstrap or to join.

@@ -13,12 +13,14 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/trust"
@@ -73,9 +75,20 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 	if err := i.readIdentity(&f); err != nil {
 		return f, err
 	}
+	if f.Cluster == "" {
+		f.Firewall, f.PortsUnset = node.ActiveFirewall(ctx), i.portsUnset(f.HasUnit)
+	}
 	err = i.nameAndAddress(&f)
 	i.facts, i.pid = f, agent.PID
 	return f, err
+}
+
+// portsSetting matches the line of a configuration file that has close_node_ports, with any value.
+var portsSetting = regexp.MustCompile(`(?m)^\s*close_node_ports\s*=`)
+
+func (i *installer) portsUnset(hasUnit bool) bool {
+	text, _ := textfile.ReadFile(configFile, textfile.MaxSetting) // a missing file has no setting
+	return !i.cfg.CloseNodePorts && !portsSetting.Match(text) && (!hasUnit || i.file == configFile)
 }
 
 func programOf(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }

@@ -24,6 +24,9 @@ type AddOptions struct {
 	Person  string   // name for the login to a new cluster
 	KeyFile string   // for its recovery key; "": in Dir
 
+	// CloseNodePorts is the setting for new nodes; nil = on for those with an active firewall.
+	CloseNodePorts *bool
+
 	Packages []string // of the distribution, for all machines
 	Runtime  bool     // install one for containers where there is none
 	// Offer asks whether these new nodes are to get that runtime. It may be nil.
@@ -96,8 +99,19 @@ func (a *adding) plan(ctx context.Context) (err error) {
 	}
 	for i, m := range a.machines {
 		m.steps, m.err = addSteps(m, a.machines[:i], a.cluster)
+		if m.err == nil {
+			a.choosePorts(m)
+		}
 	}
 	return cmp.Or(a.failure(unchanged), a.checkKeyFile())
+}
+
+func (a *adding) choosePorts(m *machine) {
+	var note string
+	m.steps, note = withClosedPorts(m.steps, m.facts, a.opts.CloseNodePorts)
+	if note != "" {
+		a.sayf(m, "%s", note)
+	}
 }
 
 func (a *adding) askCluster(ctx context.Context) error {

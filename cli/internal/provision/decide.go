@@ -62,6 +62,24 @@ func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err erro
 	return steps, nil
 }
 
+// withClosedPorts adds StepCloseNodePorts to the steps of a new node, if that was chosen, or without a choice if the machine has an
+// active firewall. note is for the person, and may be "".
+func withClosedPorts(steps []Step, f Facts, choice *bool) (_ []Step, note string) {
+	const effect = "containers will reach this machine's own ports only through host-gateway"
+	chosen, declined := choice != nil && *choice, choice != nil && !*choice
+	switch {
+	case declined || !chosen && f.Firewall == "":
+		return steps, ""
+	case f.Cluster != "" || !f.PortsUnset:
+		return steps, "the node's setting close_node_ports stays as it is; to change it, edit the agent's configuration on that machine, and restart the agent"
+	case chosen:
+		note = effect
+	default:
+		note = fmt.Sprintf("the firewall (%s) is active, so %s; --close-node-ports=false leaves those ports open", f.Firewall, effect)
+	}
+	return slices.Insert(steps, slices.Index(steps, StepConfigure)+1, StepCloseNodePorts), note
+}
+
 func mayBelong(f Facts, c cluster) error {
 	wipe := "to delete that node and its data in " + f.Dir + ": isonomia node uninstall --delete-data USER@HOST"
 	switch {

@@ -117,3 +117,25 @@ func TestJudge(t *testing.T) {
 		t.Error(warnings, err)
 	}
 }
+
+func TestOnlyNewNodesCloseTheirPorts(t *testing.T) {
+	t.Parallel()
+	const open, closed = "configure, join", "configure, close_node_ports, join"
+	for _, c := range []struct {
+		facts       Facts
+		choice      *bool
+		steps, note string
+	}{
+		{Facts{PortsUnset: true}, nil, open, ""},
+		{Facts{PortsUnset: true}, new(true), closed, "host-gateway"},
+		{Facts{PortsUnset: true, Firewall: "ufw"}, nil, closed, "--close-node-ports=false"},
+		{Facts{PortsUnset: true, Firewall: "ufw"}, new(false), open, ""},
+		{Facts{Firewall: "ufw"}, nil, open, "stays as it is"},
+		{Facts{Cluster: "c"}, new(true), open, "stays as it is"},
+	} {
+		steps, note := withClosedPorts([]Step{StepConfigure, StepJoin}, c.facts, c.choice)
+		if describe(steps) != c.steps || (note == "") != (c.note == "") || !strings.Contains(note, c.note) {
+			t.Errorf("%+v: got %v, %q", c, steps, note)
+		}
+	}
+}

@@ -42,12 +42,13 @@ type Step string
 
 // Steps are taken in this order.
 const (
-	StepInstall   Step = "install"
-	StepConfigure Step = "configure"
-	StepBootstrap Step = "bootstrap"
-	StepJoin      Step = "join"
-	StepStart     Step = "start"
-	StepRestart   Step = "restart"
+	StepInstall        Step = "install"
+	StepConfigure      Step = "configure"
+	StepCloseNodePorts Step = "close_node_ports"
+	StepBootstrap      Step = "bootstrap"
+	StepJoin           Step = "join"
+	StepStart          Step = "start"
+	StepRestart        Step = "restart"
 )
 
 // StepPackages comes before all others, in a request of its own. It is not undone.
@@ -121,6 +122,9 @@ type Facts struct {
 	PackageManager string `json:"package_manager"` // "" if it has none that the installer knows
 	LacksRuntime   bool   `json:"lacks_runtime"`   // for containers
 	KeepData       string `json:"keep_data"`       // why Dir must not be deleted; "" if it may be
+	// These are only for a machine that is no member.
+	Firewall   string `json:"firewall"`    // the active one; "" if it has none
+	PortsUnset bool   `json:"ports_unset"` // the agent has no close_node_ports, and would read it from the usual file
 
 	Offered   Program `json:"offered"`
 	Installed Program `json:"installed"`

@@ -71,6 +71,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 	b.closePorts()
 	b.closeStandbys()
 	b.addHosts()
+	b.addPublished()
 	b.addHairpins()
 	b.addMirrors()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {

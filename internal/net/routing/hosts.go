@@ -37,6 +37,20 @@ func (b *builder) addHosts() {
 	}
 }
 
+// addPublished fills Peer.Published. A node with a private and a public address connects to public addresses from the public one.
+func (b *builder) addPublished() {
+	for _, arrival := range b.s.Arrivals.All() {
+		for _, text := range state.SortedKeys(arrival.Nodes) {
+			address, err := netip.ParseAddr(text)
+			id := arrival.Nodes[text]
+			if p, isPeer := b.table.Peers[id]; err == nil && isPeer && !slices.Contains(p.Published, address) {
+				p.Published = append(p.Published, address)
+				b.table.Peers[id] = p
+			}
+		}
+	}
+}
+
 // seesClients reports whether the kernel can show an instance the hosts of the clients that come through the proxy. Others would
 // take them for local ones, so their public addresses are not redirected.
 func (b *builder) seesClients(r *state.Instance) bool {

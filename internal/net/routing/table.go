@@ -30,6 +30,8 @@ type Table struct {
 	Mirrors map[string]string `json:"mirrors,omitempty"`
 	// HasMirror says that this node is one of the two of some mirror.
 	HasMirror bool `json:"has_mirror,omitempty"`
+	// CloseNodePorts keeps containers from the ports of the machine's own programs. The agent adds it, from its configuration.
+	CloseNodePorts bool `json:"close_node_ports,omitempty"`
 }
 
 // Peer is another member.
@@ -40,6 +42,8 @@ type Peer struct {
 	Addresses []string `json:"addresses,omitempty"`
 	// Unreachable says that it answers neither on the mesh nor by TCP. The agent adds that, too.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Published are the addresses at which DNS leads the visitors of some site to it.
+	Published []netip.Addr `json:"published,omitempty"`
 	// Systems are those of a dedicated worker, which may connect only where their services may; none = it may connect everywhere.
 	Systems []string `json:"systems,omitempty"`
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
@@ -26,7 +27,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 3
 // connect makes the connection that the container has asked for.
 func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
 	way, allowed := g.route(asked)
-	if !allowed {
+	if !allowed || !g.mayReach(localsock.ProtocolOf(datagrams), asked, way) {
 		return nil, syscall.ECONNREFUSED
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
@@ -41,8 +42,10 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	default:
 		c, err = stamped(way).DialContext(ctx, "tcp4", way.To.String())
 		// Network devices act on priorities. On this machine the stamp stays: a listener with a full queue filters later packets too.
-		if err == nil && way.To.Addr().String() != g.Host {
-			_ = control(c.(syscall.Conn), func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, 0) })
+		if err == nil && !g.isMachine(way.To.Addr()) {
+			_ = control(c.(syscall.Conn), func(fd int) error {
+				return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, way.LastingPriority())
+			})
 		}
 	}
 	if err == nil && way.Front && !datagrams {
@@ -51,12 +54,20 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	return c, err
 }
 
+func (g *Gateway) isMachine(address netip.Addr) bool {
+	if address.String() == g.Host {
+		return true
+	}
+	local, _ := localsock.IsLocal(address) // an address without a route is not local
+	return local
+}
+
 // route keeps the container from the machine's loopback addresses, and from link-local ones, where clouds hand out the machine's
 // credentials: rules for forwarded packets do not see the keeper's connections. The gateway's address stands for the machine.
 func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
 	case to == routing.GatewayAddress:
-		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.To != asked {
+		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
 			return way, allowed
 		}
 		return g.route(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))

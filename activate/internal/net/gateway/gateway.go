@@ -34,6 +34,8 @@ type Owner struct {
 	System   string `json:"system"`
 	Name     string `json:"name"` // the full name of its service
 	Host     string `json:"host"` // of its node
+	// HostGateway says that it declares an extra host with the address state.HostGateway.
+	HostGateway bool `json:"-"`
 }
 
 // Gateway connects one container.
@@ -52,6 +54,9 @@ type Gateway struct {
 	mu      sync.Mutex // guards what follows
 	pending map[ends]*attempt
 	flows   map[ends]*flow
+
+	reported      map[string]bool // the refused ports that its log has named
+	reportedSince time.Time
 }
 
 // ends identify a connection or a flow.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
@@ -21,6 +22,10 @@ type toLoopback struct{}
 
 func (toLoopback) Route(_, _ string, asked netip.AddrPort) (sockhook.Way, bool) {
 	return sockhook.Way{To: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), asked.Port())}, true
+}
+
+func (toLoopback) NodePort(localsock.Protocol, netip.AddrPort, string) sockhook.NodePort {
+	return sockhook.PortOpen
 }
 
 func check(t testing.TB, err error) {
@@ -36,7 +41,7 @@ func open(t testing.TB) *Gateway {
 	ns, err := newNamespace()
 	check(t, err)
 	defer ns.Close()
-	g, err := NewSet(toLoopback{}).Open(Owner{}, ns)
+	g, err := NewSet(toLoopback{}, nil).Open(Owner{}, ns)
 	check(t, err)
 	t.Cleanup(g.close)
 	return g
@@ -128,7 +133,7 @@ func TestContainerSeesItsClient(t *testing.T) {
 
 func TestNoRouteLeadsToTheMachinesLoopback(t *testing.T) {
 	t.Parallel()
-	g := &Gateway{set: NewSet(sockhook.New()), Owner: Owner{Host: "192.0.2.1"}}
+	g := &Gateway{set: NewSet(sockhook.New(), nil), Owner: Owner{Host: "192.0.2.1"}}
 	for asked, want := range map[string]string{"127.0.0.1:80": "", "0.0.0.0:80": "", "224.0.0.1:80": "", "172.29.254.249:80": "192.0.2.1:80", "192.0.2.9:80": "192.0.2.9:80"} {
 		if way, ok := g.route(netip.MustParseAddrPort(asked)); ok != (want != "") || ok && way.To.String() != want {
 			t.Errorf("%s: %v, %v", asked, way.To, ok)
@@ -138,7 +143,7 @@ func TestNoRouteLeadsToTheMachinesLoopback(t *testing.T) {
 
 func TestNoRouteLeadsToLinkLocalAddresses(t *testing.T) {
 	t.Parallel()
-	g := &Gateway{set: NewSet(toLoopback{})}
+	g := &Gateway{set: NewSet(toLoopback{}, nil)}
 	for asked, want := range map[string]bool{"169.254.0.1:80": false, "169.254.255.254:53": false, "[::ffff:169.254.3.4]:80": false, "10.0.0.1:80": true} {
 		if _, allowed := g.route(netip.MustParseAddrPort(asked)); allowed != want {
 			t.Errorf("%s is allowed: %v", asked, allowed)

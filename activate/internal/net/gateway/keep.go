@@ -62,12 +62,13 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	return k, err
 }
 
-// Adopt takes over what Keep described.
-func (s *Set) Adopt(k Kept) (failed error) {
+// Adopt takes over what Keep described. hostGateway has Owner.HostGateway for each start, also for those of earlier releases.
+func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	for _, pair := range k.Pairs {
 		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))
 	}
 	for _, kept := range k.Gateways {
+		kept.HostGateway = hostGateway[kept.Start]
 		_, err := s.add(kept.Owner, kept.restore)
 		failed = errors.Join(failed, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
@@ -29,11 +30,13 @@ const (
 // Rules say where the connections of containers go.
 type Rules interface {
 	Route(system, caller string, asked netip.AddrPort) (_ sockhook.Way, allowed bool)
+	NodePort(protocol localsock.Protocol, to netip.AddrPort, host string) sockhook.NodePort
 }
 
 // Set is the gateways of one keeper. Safe for concurrent use.
 type Set struct {
 	rules          Rules
+	log            func(start, line string)
 	pool           *splice.Pool
 	streams, flows budget
 	arriving       sync.RWMutex // held for reading while a handshake begins
@@ -45,12 +48,12 @@ type Set struct {
 	listened   map[netip.AddrPort]bool // ports of services that have accepted a connection
 }
 
-// NewSet returns a Set without gateways.
-func NewSet(rules Rules) *Set {
+// NewSet returns a Set without gateways. log writes a line to the log of a container.
+func NewSet(rules Rules, log func(start, line string)) *Set {
 	var files unix.Rlimit
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	affordable := files.Cur / 8
-	return &Set{rules: rules, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
+	return &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
 		streams: budget{free: int(min(maxStreams, affordable))}, flows: budget{free: int(min(maxFlows, affordable/2))}}
 }
 

@@ -21,10 +21,11 @@ var containerNameServer = netip.AddrPortFrom(routing.GatewayAddress, nameServer.
 
 // Way says how to make a connection for a container.
 type Way struct {
-	Instances []string // containers on this node to try first
-	To        netip.AddrPort
-	Front     bool // To is the proxy's
-	Priority  int  // for the socket: the system's stamp
+	Instances  []string // containers on this node to try first
+	To         netip.AddrPort
+	Redirected bool // a rule has chosen To
+	Front      bool // To is the proxy's
+	Priority   int  // for the socket: the system's stamp
 }
 
 // Route does for a container what the hooks do for a process. caller is its full name.
@@ -39,6 +40,7 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 			k.Stamp = by
 			if v, found := h.written[k]; found {
 				w.Instances, w.To = h.containers[at].Instances, v.apply(system, asked)
+				w.Redirected = w.To != asked
 				w.Front = w.To.Addr().IsLoopback() && h.written[key{Kind: kindPort, Port: v.Port}].Action == byFront
 				return w, v.Action != deny && !slices.Contains(h.containers[at].Apart, caller)
 			}

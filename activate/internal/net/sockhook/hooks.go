@@ -34,8 +34,9 @@ type Hooks struct {
 	written rules            // of the table
 	starts  map[uint64]rules // by the id of the cgroup
 
-	containers map[netip.AddrPort]routing.Redirect // see Table.forContainers
-	internal   []string                            // as in Table
+	containers     map[netip.AddrPort]routing.Redirect // see Table.forContainers
+	internal       []string                            // as in Table
+	closeNodePorts bool                                // as in Table
 }
 
 // New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
@@ -96,7 +97,7 @@ func (h *Hooks) Set(t Table) error {
 	if len(want) > maxTableRules {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
-	h.containers, h.internal = t.forContainers(), t.Internal
+	h.containers, h.internal, h.closeNodePorts = t.forContainers(), t.Internal, t.CloseNodePorts
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
@@ -191,10 +192,11 @@ func (h *Hooks) release(at key) error {
 
 // Kept is what the keeper's next program needs to take the hooks over.
 type Kept struct {
-	Maps       map[string]int                      `json:"maps,omitempty"` // descriptors
-	Stamps     stamps                              `json:"stamps,omitempty"`
-	Containers map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
-	Internal   []string                            `json:"internal,omitempty"`
+	Maps           map[string]int                      `json:"maps,omitempty"` // descriptors
+	Stamps         stamps                              `json:"stamps,omitempty"`
+	Containers     map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
+	Internal       []string                            `json:"internal,omitempty"`
+	CloseNodePorts bool                                `json:"close_node_ports,omitempty"`
 }
 
 // Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
@@ -204,7 +206,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	if h.kernel == nil {
 		return Kept{}, nil
 	}
-	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal}
+	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal, CloseNodePorts: h.closeNodePorts}
 	for name, m := range h.kernel.maps() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -221,7 +223,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
-	h.containers, h.internal = kept.Containers, kept.Internal
+	h.containers, h.internal, h.closeNodePorts = kept.Containers, kept.Internal, kept.CloseNodePorts
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package sockhook
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -28,7 +27,9 @@ type Table struct {
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
 	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // for TCP; a UDP socket would stay refused
 
-	Internal []string `json:"internal,omitempty"` // as in routing.Table
+	// These are as in routing.Table.
+	Internal       []string `json:"internal,omitempty"`
+	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
 }
 
 // Check returns an error if t is invalid.
@@ -220,10 +221,9 @@ var servicesOnly = portBytes(1)
 func (st Start) closes() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
 
 func (st Start) rules(group uint64, s stamps) rules {
-	self := key{Kind: kindStart}
-	binary.NativeEndian.PutUint64(self.Addr[:], group)
+	self := startKey(group)
 	if st.Exempt {
-		return rules{self: {Action: exempt}}
+		return rules{self: {Action: exempt, Stamp: s.of(st.System)}}
 	}
 	own := value{Action: allow, Stamp: s.of(st.System), Addr: routing.ResolverAddress(st.System).As4()}
 	if st.CloseAll {

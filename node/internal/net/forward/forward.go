@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -64,6 +65,7 @@ type table struct {
 	bySlot   map[routing.Slot]*route
 	byTarget map[routing.Target]*route
 	sources  map[string]bool // the hosts of peers
+	nodesAt  map[netip.Addr][]string
 	replaced chan struct{}
 }
 
@@ -138,7 +140,7 @@ func (f *Forwarder) SetTable(next routing.Table) {
 }
 
 func index(of routing.Table, old *table) *table {
-	t := &table{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, replaced: make(chan struct{})}
+	t := &table{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
 	for _, given := range of.Routes {
 		r := &route{given, new(atomic.Uint32)}
 		if before := old.byTarget[r.Target]; before != nil {

@@ -167,13 +167,16 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 // removed, or this one is fenced. done must be called when the connection has ended.
 // Otherwise Receive returns why the request is refused.
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
+	if req.Question.From.IsValid() && f.table.Load().member(from) {
+		return f.answerQuestion(req.Question)
+	}
 	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
 		_, ok := t.upstream(req.Target, t.Node)
 		ok = ok && t.Peers[from].MayUse(t.byTarget[req.Target].Route)
 		return (ok || req.isForSyncer()) && req.Node == t.Node && t.member(from)
 	})
 	if t == nil {
-		return fmt.Errorf("no instance of %s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
+		return fmt.Errorf(noInstancePrefix+"%s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
 	}
 	u, _ := t.upstream(req.Target, t.Node)
 	if u.LastResort && !req.Insist && len(t.byTarget[req.Target].Upstreams) > 1 {

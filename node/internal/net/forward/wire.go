@@ -17,6 +17,7 @@ import (
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
 //	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, sibling, pinned, udp, insist, listen, own and visitor
+//	node=ID&from=HOST:PORT&to=HOST:PORT\n                 a question, perhaps with the key udp; see sender.go
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -37,6 +38,8 @@ type Request struct {
 	MustListen bool       // see routing.Upstream
 	OwnClient  bool       // the client is on the sender's machine, and no stranger at a shared port or an ingress
 	Visitor    netip.Addr // of a stranger, if the instance is to see it
+	// Question replaces Target. It asks for no connection, but for the sender of this one.
+	Question routing.Connection
 
 	clientTag uint32 // set by the receiver: see routing.NodeTag
 }
@@ -55,6 +58,9 @@ const (
 	errNoWay        Refusal = "the mesh does not reach the node"
 )
 
+// noInstancePrefix begins the refusal of a request for a route that the node does not serve.
+const noInstancePrefix = "no instance of "
+
 func (r Refusal) Error() string { return string(r) }
 
 // answered reports whether the outcome of a request came from the node that was asked.
@@ -66,7 +72,7 @@ func answered(err error) bool {
 // String returns the request's line, which has neither a space nor a slash.
 func (r Request) String() string {
 	v := url.Values{"node": {r.Node}, "system": {r.Target.System}, "service": {r.Target.Service}, "port": {r.Target.Port}}
-	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist, "listen": r.MustListen, "own": r.OwnClient} {
+	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams || r.Question.Datagrams, "insist": r.Insist, "listen": r.MustListen, "own": r.OwnClient} {
 		if set {
 			v.Set(key, "")
 		}
@@ -79,6 +85,10 @@ func (r Request) String() string {
 	}
 	if r.Visitor.IsValid() {
 		v.Set("visitor", r.Visitor.String())
+	}
+	if r.Question.From.IsValid() {
+		v.Set("from", r.Question.From.String())
+		v.Set("to", r.Question.To.String())
 	}
 	return v.Encode()
 }
@@ -98,6 +108,10 @@ func ParseRequest(line string) (Request, error) {
 		r.Sibling = routing.Sibling(sibling)
 	}
 	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most have none
+	if from, err := netip.ParseAddrPort(v.Get("from")); err == nil {
+		to, _ := netip.ParseAddrPort(v.Get("to")) // the source port is enough for an answer
+		r.Question = routing.Connection{From: from, To: to, Datagrams: r.Datagrams}
+	}
 	if v.Has("pinned") {
 		r.Target.Node = r.Node
 	}

@@ -5,7 +5,10 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // origin is where a connection comes from.
@@ -13,6 +16,11 @@ type origin struct {
 	peer    netip.Addr
 	proxied netip.Addr // from a PROXY header, which each site believes or not
 	tls     bool
+	sender  func() routing.Sender // asks at the first call
+}
+
+func (s *Server) newOrigin(c routing.Connection) origin {
+	return origin{peer: c.From.Addr(), sender: sync.OnceValue(func() routing.Sender { return s.senders.Sender(s.running, c) })}
 }
 
 type originKey struct{}
@@ -27,7 +35,8 @@ type client struct {
 
 // clientOf believes only what the site's balancers say.
 func (s *site) clientOf(from origin, h http.Header) client {
-	c := client{address: from.peer, https: from.tls, balanced: contains(s.TrustedProxies, from.peer)}
+	peer := from.sender().SeenBy(s.System, from.peer)
+	c := client{address: peer, https: from.tls, balanced: contains(s.TrustedProxies, peer)}
 	switch {
 	case !c.balanced:
 	case from.proxied.IsValid():

@@ -65,7 +65,14 @@ func (s *Server) begin(w http.ResponseWriter, r *http.Request) *exchange {
 		Host: canonicalHost(authority.Hostname()), Path: cmp.Or(r.URL.RawPath, r.URL.EscapedPath(), "/"),
 	}
 	if x.site, _ = s.sites.Load().find(x.entry.Host); x.site != nil {
-		x.client, x.entry.System, x.entry.Site = x.site.clientOf(*from, r.Header), x.site.System, x.site.Hosts[0]
+		x.entry.System, x.entry.Site = x.site.System, x.site.Hosts[0]
+	}
+	switch {
+	case x.entry.Path == HealthPath: // it is open to everybody, and must not wait for the client's node
+	case x.site != nil:
+		x.client = x.site.clientOf(*from, r.Header)
+	default:
+		x.client.address = from.sender().SeenBy("", from.peer)
 	}
 	if x.client.vouched {
 		x.entry.ID = cmp.Or(r.Header.Get(requestIDHeader), x.entry.ID)

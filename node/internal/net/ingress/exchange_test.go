@@ -203,7 +203,7 @@ func TestOnlySilenceCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
 		begin := func() *exchange {
-			return s.begin(httptest.NewRecorder(), order().WithContext(context.WithValue(t.Context(), originKey{}, &origin{})))
+			return s.begin(httptest.NewRecorder(), order().WithContext(context.WithValue(t.Context(), originKey{}, &origin{sender: func() routing.Sender { return routing.SenderMachine }})))
 		}
 		upload, stream := begin(), begin()
 		defer upload.watchdog.stop()
@@ -245,7 +245,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 func TestReplacementLosesNoRequest(t *testing.T) {
 	t.Parallel()
 	f := start(t, says("ok"))
-	next := New(Config{Dialer: f.table, Mirrors: &f.mirror, LogDir: f.logDir, Log: f.log})
+	next := New(Config{Dialer: f.table, Mirrors: &f.mirror, Senders: f, LogDir: f.logDir, Log: f.log})
 	next.sites.Store(f.sites.Load())
 	next.certificates.Store(f.certificates.Load())
 	t.Cleanup(func() { next.Shutdown(t.Context()) })

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -183,6 +184,11 @@ type fixture struct {
 	logDir        string
 	logged        int
 	mirror        mirror
+	sender        atomic.Pointer[routing.Sender] // of new connections; nil = no service
+}
+
+func (f *fixture) Sender(context.Context, routing.Connection) routing.Sender {
+	return *cmp.Or(f.sender.Load(), new(routing.SenderMachine))
 }
 
 func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture {
@@ -195,7 +201,7 @@ func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture
 	for _, change := range adjust {
 		change(&l)
 	}
-	f.Server = newServer(Config{Dialer: f.table, Mirrors: &f.mirror, LogDir: f.logDir, Packages: t.TempDir(), Log: slog.Default()}, l)
+	f.Server = newServer(Config{Dialer: f.table, Mirrors: &f.mirror, Senders: f, LogDir: f.logDir, Packages: t.TempDir(), Log: slog.Default()}, l)
 	f.lead("web", f.web.Upstream)
 	f.publish(func(*routing.Site) {})
 	f.SetCertificates([]routing.Certificate{f.certificate("shop.test", "*.shop.test", "own.shop.test", "127.0.0.1")})

@@ -244,3 +244,15 @@ func TestOnlyBalancersConnectBeforeTheFirstCertificate(t *testing.T) {
 		client.CloseIdleConnections()
 	}
 }
+
+func TestOtherSystemsDoNotHaveTheNodesAddress(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, protocol string) {
+		f := start(t, describes)
+		f.publish(func(s *routing.Site) { s.Paths[0].Allow = networks("127.0.0.0/8") })
+		for sender, admitted := range map[routing.Sender]bool{routing.SenderMachine: true, "shop": true, "blog": false, routing.SenderUnknown: false} {
+			f.sender.Store(&sender)
+			equal(t, string(sender)+" is admitted", send(f.transport(protocol), get(shop)).status == http.StatusOK, admitted)
+			equal(t, string(sender)+" is logged as the node", f.nextEntry().Client.IsLoopback(), admitted)
+		}
+	})
+}

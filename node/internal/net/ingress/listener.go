@@ -13,6 +13,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // What a connection beyond the limit gets.
@@ -36,7 +37,8 @@ func (l *listener) Accept() (net.Conn, error) {
 		}
 		s, peer := l.server, addrPort(c.RemoteAddr()).Addr()
 		if s.connections.take(holder{client: peer}) {
-			return &clientConn{Conn: c, origin: origin{peer: peer}, quota: s.connections, mayProxy: s.sites.Load().takesProxyHeader(peer)}, nil
+			from := s.newOrigin(routing.Connection{From: addrPort(c.RemoteAddr()), To: addrPort(c.LocalAddr())})
+			return &clientConn{Conn: c, origin: from, quota: s.connections, proxySites: s.sites.Load()}, nil
 		}
 		s.counters.refused(accesslog.TooManyConnections)
 		_, _ = io.WriteString(c, l.refusal) // fits the empty buffer
@@ -47,17 +49,19 @@ func (l *listener) Accept() (net.Conn, error) {
 // clientConn is an admitted TCP connection.
 type clientConn struct {
 	net.Conn
-	origin   origin
-	quota    *quota
-	closed   atomic.Bool
-	mayProxy bool          // a PROXY header may come next
-	ahead    *bufio.Reader // what was read beyond it
+	origin     origin
+	quota      *quota
+	closed     atomic.Bool
+	proxySites *sites        // decide whether a PROXY header may come first; nil after the first read
+	ahead      *bufio.Reader // what was read beyond that header
 }
 
 // Read takes the PROXY header here and not in Accept, so it delays nobody else, and has the deadline of the handshake.
 func (c *clientConn) Read(b []byte) (int, error) {
-	if c.mayProxy {
-		c.mayProxy, c.ahead = false, bufio.NewReader(c.Conn)
+	sites := c.proxySites
+	c.proxySites = nil
+	if sites != nil && sites.takesProxyHeader(c.origin) {
+		c.ahead = bufio.NewReader(c.Conn)
 		header, err := proxyproto.Read(c.ahead)
 		if err != nil && !errors.Is(err, proxyproto.ErrNoProxyProtocol) {
 			c.ahead = nil

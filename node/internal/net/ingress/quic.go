@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 const (
@@ -28,7 +30,10 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	defer s.serving.RUnlock()
 	// No stateless resets: while two proxies read one socket, each would end the other's connections.
 	transport := &quic.Transport{
-		Conn: socket, ConnContext: s.admitQUIC,
+		Conn: socket,
+		ConnContext: func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
+			return s.admitQUIC(ctx, client, addrPort(socket.LocalAddr()))
+		},
 		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/unverifiedShare },
 	}
 	defer transport.Close()
@@ -45,7 +50,7 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	s.altSvc.Store(&altSvc)
 	defer s.altSvc.CompareAndSwap(&altSvc, nil)
 
-	server := &http3.Server{Handler: http.HandlerFunc(s.handleQUIC), MaxHeaderBytes: maxHeaderBytes, ConnContext: s.withIdleTimer}
+	server := &http3.Server{Handler: http.HandlerFunc(s.handleQUIC), MaxHeaderBytes: maxHeaderBytes, ConnContext: s.afterHandshake}
 	defer context.AfterFunc(s.accepting, func() { ln.Close() })()
 	err = server.ServeListener(ln)
 
@@ -55,14 +60,22 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	return unlessClosed(err)
 }
 
-func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
+func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo, local netip.AddrPort) (context.Context, error) {
 	peer := addrPort(client.RemoteAddr).Addr()
 	if !s.connections.take(holder{client: peer}) {
 		s.counters.refused(accesslog.TooManyConnections)
 		return nil, errors.New("too many connections")
 	}
 	context.AfterFunc(ctx, func() { s.connections.release(holder{client: peer}) })
-	return context.WithValue(ctx, originKey{}, &origin{peer: peer, tls: true}), nil
+	from := s.newOrigin(routing.Connection{From: addrPort(client.RemoteAddr), To: local, Datagrams: true})
+	from.tls = true
+	return context.WithValue(ctx, originKey{}, &from), nil
+}
+
+// afterHandshake asks for the sender before the first request, because by then the connection may have moved to another socket.
+func (s *Server) afterHandshake(ctx context.Context, c *quic.Conn) context.Context {
+	go ctx.Value(originKey{}).(*origin).sender()
+	return s.withIdleTimer(ctx, c)
 }
 
 // idleTimer closes a connection that has no request. That of http3 stops for a stream whose header never ends.

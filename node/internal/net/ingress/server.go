@@ -23,6 +23,7 @@ import (
 type Config struct {
 	Dialer   routing.Dialer
 	Mirrors  routing.Mirrors
+	Senders  routing.Senders
 	LogDir   string // of the access log, and of the nameless files of spools
 	Packages string // the directory that has each package under its tree id
 	Log      *slog.Logger
@@ -35,6 +36,7 @@ type Server struct {
 	http        *http.Server
 	balancer    *balancer
 	mirrors     routing.Mirrors
+	senders     routing.Senders
 	accessLog   *accesslog.Writer
 	counters    *counters
 	connections *quota
@@ -66,7 +68,7 @@ func newServer(cfg Config, l limits) *Server {
 	s := &Server{
 		log: cfg.Log, limits: l, balancer: newBalancer(cfg.Dialer, l, cfg.Log), accessLog: accesslog.NewWriter(cfg.LogDir, cfg.Log),
 		counters: newCounters(), connections: newQuota(l.connections), requests: newQuota(l.requests),
-		waiting: newQuota(l.waiting), compressing: newQuota(l.compressing), packages: cfg.Packages, mirrors: cfg.Mirrors,
+		waiting: newQuota(l.waiting), compressing: newQuota(l.compressing), packages: cfg.Packages, mirrors: cfg.Mirrors, senders: cfg.Senders,
 		spooling: &spoolBudget{dir: cfg.LogDir, memory: newQuota(l.buffered / blockSize), disk: newQuota(l.spooled / blockSize)},
 	}
 	s.running, s.stopRunning = context.WithCancel(context.Background())

@@ -1,7 +1,6 @@
 package ingress
 
 import (
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -70,8 +69,10 @@ func (s *sites) find(host string) (*site, string) {
 	return nil, ""
 }
 
-func (s *sites) takesProxyHeader(peer netip.Addr) bool {
-	return slices.ContainsFunc(s.behindBalancers, func(s *site) bool { return s.ProxyProtocol && contains(s.TrustedProxies, peer) })
+func (s *sites) takesProxyHeader(from origin) bool {
+	return slices.ContainsFunc(s.behindBalancers, func(s *site) bool {
+		return s.ProxyProtocol && contains(s.TrustedProxies, from.sender().SeenBy(s.System, from.peer))
+	})
 }
 
 func canonicalHost(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

@@ -57,12 +57,13 @@ type kernelRules struct {
 
 // inForce is what has been set under one keeper.
 type inForce struct {
-	keeper  string
-	routes  sent[proxy.Routes]
-	sockets map[string]keeper.ProxySocket
-	held    keeper.ProxyStatus
-	rules   sent[kernelRules]
-	names   sent[[]routing.Name]
+	keeper   string
+	routes   sent[proxy.Routes]
+	sockets  map[string]keeper.ProxySocket
+	held     keeper.ProxyStatus
+	rules    sent[kernelRules]
+	renewals int // as in the input with which rules were sent
+	names    sent[[]routing.Name]
 }
 
 // applier makes the passes of Run.
@@ -92,6 +93,9 @@ func (n *Network) newApplier() *applier {
 func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, complete bool) {
 	if a.keeper != in.keeper {
 		a.inForce = inForce{keeper: in.keeper}
+	}
+	if a.renewals != in.renewals {
+		a.rules, a.renewals = sent[kernelRules]{}, in.renewals
 	}
 	if a.build(ctx, in); a.stored.Table.IsEmpty() && len(a.stored.Sites) == 0 && !a.inUse {
 		a.cfg.Relay.Follow(a.stored.Table, nil)
@@ -196,6 +200,7 @@ func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPor
 // setRules also closes the sockets behind shared and former ports, whose clients come through the address.
 func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
 	r := kernelRules{a.stored.Table, a.port(proxy.SocketFront), a.port(proxy.SocketDNS)}
+	r.table.CloseNodePorts = a.cfg.CloseNodePorts
 	r.table.Closed = slices.Clip(r.table.Closed)
 	for _, route := range r.table.Routes {
 		if at, ok := shared[route.Target]; ok {

@@ -38,6 +38,8 @@ type Config struct {
 	Relay       Relay
 	Secret      func(s *state.State, system, name string) []byte
 	Log         *slog.Logger
+
+	CloseNodePorts bool // as in routing.Table
 }
 
 // Network follows the State by which the agent acts.
@@ -60,10 +62,11 @@ type Network struct {
 
 // input is all that the agent contributes to a pass.
 type input struct {
-	version uint64
-	state   *state.State
-	ill     map[string]string
-	keeper  string // its boot id
+	version  uint64
+	state    *state.State
+	ill      map[string]string
+	keeper   string // its boot id
+	renewals int    // counts the calls of KeeperRenewed
 }
 
 // New returns a Network that does nothing before Run.
@@ -83,12 +86,23 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 		s = before.state
 	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
-		n.wanted = input{n.wanted.version + 1, s, ill, boot}
+		n.wanted = input{n.wanted.version + 1, s, ill, boot, before.renewals}
 		signal(n.changed)
 	}
 	n.mu.Unlock()
 	if boot != before.keeper || s.Specs != before.state.Specs {
 		n.Await(ctx, s)
+	}
+}
+
+// KeeperRenewed has the rules sent again, because the keeper's earlier program may have ignored parts of them.
+func (n *Network) KeeperRenewed() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.wanted.state != nil {
+		n.wanted.version++
+		n.wanted.renewals++
+		signal(n.changed)
 	}
 }
 

@@ -47,7 +47,7 @@ func open(log *slog.Logger) (*process, error) {
 	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Dir: ".", Log: log}); err != nil {
 		return nil, err
 	}
-	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, Mirrors: p.forward, LogDir: accessLogDir, Packages: packagesDir, Log: log})
+	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, Mirrors: p.forward, Senders: p.forward, LogDir: accessLogDir, Packages: packagesDir, Log: log})
 	p.systems.Store(new(map[netip.Addr]string))
 	for _, name := range []File{FileRoutes, FileCertificates} {
 		content, err := os.ReadFile(string(name))

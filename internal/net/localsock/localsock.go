@@ -1,0 +1,166 @@
+// Package localsock asks the kernel about the addresses and sockets of this network namespace. It needs no privileges.
+package localsock
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// IsLocal reports whether packets for an address stay on this machine.
+func IsLocal(address netip.Addr) (bool, error) {
+	routes, err := netlink.RouteGet(address.Unmap().AsSlice())
+	if err != nil {
+		return false, fmt.Errorf("look up the route to %s: %w", address, err)
+	}
+	return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL, nil
+}
+
+// Protocol is that of a socket.
+type Protocol uint8
+
+// The protocols about which the kernel can be asked.
+const (
+	TCP Protocol = unix.IPPROTO_TCP
+	UDP Protocol = unix.IPPROTO_UDP
+)
+
+// ProtocolOf returns UDP for datagrams, and otherwise TCP.
+func ProtocolOf(datagrams bool) Protocol {
+	if datagrams {
+		return UDP
+	}
+	return TCP
+}
+
+func (p Protocol) String() string {
+	if p == UDP {
+		return "udp"
+	}
+	return "tcp"
+}
+
+// Socket is what the kernel tells about a socket.
+type Socket struct {
+	Established, Listening bool
+	RemotePort             uint16 // 0 if the socket is not connected
+	// Cgroup is the id of the control group in which the socket was made. It is 0 for the remains of a closed connection.
+	Cgroup   uint64
+	Priority uint32 // SO_PRIORITY
+}
+
+// ErrNotFound means that there is no such socket, or that the kernel lacks the sock_diag module for the protocol.
+var ErrNotFound error = unix.ENOENT
+
+// Find returns the socket that would get a packet from remote to local. That may be a listener.
+func Find(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
+	if protocol == UDP { // the kernel reads a request for UDP the other way round
+		local, remote = remote, local
+	}
+	r := newRequest(unix.AF_INET6, protocol, local.Port())
+	if local.Addr().Unmap().Is4() {
+		r.Family = unix.AF_INET
+	}
+	binary.BigEndian.PutUint16(r.ID.RemotePort[:], remote.Port())
+	copy(r.ID.Local[:], local.Addr().Unmap().AsSlice())
+	copy(r.ID.Remote[:], remote.Addr().Unmap().AsSlice())
+	found, err := r.send(0)
+	if err != nil {
+		return Socket{}, err
+	}
+	if len(found) == 0 {
+		return Socket{}, ErrNotFound
+	}
+	return found[0], nil
+}
+
+// AtPort returns all sockets with a local port. It is much slower than Find, and returns ErrNotFound only without sock_diag.
+func AtPort(protocol Protocol, port uint16) ([]Socket, error) {
+	ip4, err := newRequest(unix.AF_INET, protocol, port).send(unix.NLM_F_DUMP)
+	if err != nil {
+		return nil, err
+	}
+	ip6, err := newRequest(unix.AF_INET6, protocol, port).send(unix.NLM_F_DUMP)
+	if errors.Is(err, ErrNotFound) { // a kernel without IPv6
+		return ip4, nil
+	}
+	return append(ip4, ip6...), err
+}
+
+// These are the structures of sock_diag(7).
+type (
+	socketID struct {
+		LocalPort, RemotePort [2]byte
+		Local, Remote         [16]byte
+		_                     uint32
+		Cookie                uint64
+	}
+	request struct {
+		Family     uint8
+		Protocol   Protocol
+		Extensions uint8
+		_          uint8
+		States     uint32
+		ID         socketID
+	}
+	answer struct {
+		_, State, _, _ uint8
+		ID             socketID
+		_              [5]uint32
+	}
+)
+
+// Attributes of an answer. A request for the traffic class also yields the class id, which is the priority by default.
+const (
+	attributeTrafficClass = 6
+	attributeClassID      = 17
+	attributeCgroupID     = 21
+)
+
+func newRequest(family uint8, protocol Protocol, localPort uint16) request {
+	const allStates, anyCookie = ^uint32(0), ^uint64(0)
+	r := request{Family: family, Protocol: protocol, Extensions: 1 << (attributeTrafficClass - 1), States: allStates, ID: socketID{Cookie: anyCookie}}
+	binary.BigEndian.PutUint16(r.ID.LocalPort[:], localPort)
+	return r
+}
+
+func (r request) send(flags int) ([]Socket, error) {
+	body, _ := binary.Append(nil, binary.NativeEndian, r) // its size is fixed
+	message := nl.NewNetlinkRequest(unix.SOCK_DIAG_BY_FAMILY, flags)
+	message.AddRawData(body)
+	answers, err := message.Execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY)
+	if err != nil {
+		return nil, fmt.Errorf("ask the kernel about %s sockets: %w", r.Protocol, err)
+	}
+	sockets := make([]Socket, len(answers))
+	for i, data := range answers {
+		if sockets[i], err = parseSocket(data); err != nil {
+			return nil, fmt.Errorf("read the kernel's description of a socket: %w", err)
+		}
+	}
+	return sockets, nil
+}
+
+func parseSocket(data []byte) (Socket, error) {
+	var a answer
+	size, err := binary.Decode(data, binary.NativeEndian, &a)
+	if err != nil {
+		return Socket{}, err
+	}
+	s := Socket{Established: a.State == unix.BPF_TCP_ESTABLISHED, Listening: a.State == unix.BPF_TCP_LISTEN, RemotePort: binary.BigEndian.Uint16(a.ID.RemotePort[:])}
+	attributes, err := nl.ParseRouteAttr(data[size:])
+	for _, attribute := range attributes {
+		switch attribute.Attr.Type {
+		case attributeClassID:
+			s.Priority = binary.NativeEndian.Uint32(attribute.Value)
+		case attributeCgroupID:
+			s.Cgroup = binary.NativeEndian.Uint64(attribute.Value)
+		}
+	}
+	return s, err
+}
