@@ -179,7 +179,7 @@ func (s portsScene) checkNodePorts() {
 	says(s.T, cli(s.T, s.n, "doctor"), 0, "closed to containers")
 	says(s.T, cli(s.T, s.n, "plan", "--system", "blog", s.blog(`extra_hosts = ["node=host-gateway"]`)), 0, "app uses host-gateway")
 
-	s.n.Restart(closing, WithProgram(s.c.AddProgram(Build(s.T), "isonomia-copy")))
+	s.n.Restart(closing, WithProgram(s.c.AddProgram(LaterBuild(s.T), "isonomia-later")))
 	awaitNewKeeper(s.T, s.n)
 	says(s.T, s.busybox("blog", "app", "nc", here, "5000"), 1, "refused")
 	says(s.T, s.busybox("blog", "tool", "nc", "node", "5000"), 0, "the machine")

@@ -40,12 +40,12 @@ func (s Spec) usesHostGateway() bool {
 	return strings.Contains(s.Launch.Container.ExtraHosts, state.HostGateway+" ")
 }
 
-// logFor writes a line to the log of a start.
+// logFor writes a line to the log of a running container.
 func (k *keeper) logFor(start, line string) {
 	k.mu.Lock()
 	in := k.instances[start]
 	k.mu.Unlock()
-	if in != nil {
+	if in != nil && k.gateways.Of(start) != nil { // a gateway outlives its container
 		in.out.say("%s", line)
 	}
 }
@@ -59,9 +59,16 @@ func (k *keeper) publish(s Spec) {
 }
 
 func (k *keeper) openEntries() {
-	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialEntry, Sender: k.network.hooks.Sender}); err != nil {
+	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialEntry, Sender: k.sender}); err != nil {
 		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
+}
+
+func (k *keeper) sender(c routing.Connection) routing.Sender {
+	if !k.network.works() { // the hooks know no start, and an old kernel does not name a socket's control group
+		return routing.SenderMachine
+	}
+	return k.network.hooks.Sender(c)
 }
 
 func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {

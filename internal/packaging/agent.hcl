@@ -8,3 +8,6 @@
 # https      = ":7443"          # dashboard, API and metrics; default: off
 # allow_root = false            # whether services may run as root here
 # log_format = "text"           # or "json"
+
+# A firewall does not keep containers from this machine's own servers. This setting does:
+# close_node_ports = true

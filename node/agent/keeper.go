@@ -65,8 +65,8 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		switch {
 		case err == nil:
 			a.addresses.keeperRenewed()
-			if routes, ok := a.cfg.Routes.(keeperFollower); ok {
-				routes.KeeperRenewed()
+			if a.cfg.Routes != nil {
+				a.cfg.Routes.KeeperRenewed()
 			}
 			a.wake()
 			a.cfg.Log.Info("the keeper process, which supervises services, now runs this release")

@@ -15,10 +15,9 @@ type Routes interface {
 	Follow(ctx context.Context, s *state.State, ill map[string]string)
 	// Await returns when that is done.
 	Await(ctx context.Context, s *state.State)
+	// KeeperRenewed says that the keeper runs another program, which may understand more of the routes.
+	KeeperRenewed()
 }
-
-// keeperFollower is a Routes that wants to know when the keeper runs another program, which may understand more of the routes.
-type keeperFollower interface{ KeeperRenewed() }
 
 func (a *Agent) followRoutes(ctx context.Context, s *state.State) {
 	if a.cfg.Routes != nil {
