@@ -3,6 +3,7 @@ package node
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 
@@ -92,4 +93,32 @@ func tarOf(t testing.TB, files map[string]string) *bytes.Buffer {
 		t.Fatal(err)
 	}
 	return &b
+}
+
+func TestImportedFilesLoseTheirPrivileges(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "n1", nil)
+	n.deploy("service \"files\" {\n type = \"process\"\n state {}\n run { command = [\"sleep\", \"1000\"] }\n}\n", nil)
+	const capability = "SCHILY.xattr.security.capability"
+	var imported, exported bytes.Buffer
+	w := tar.NewWriter(&imported)
+	err := w.WriteHeader(&tar.Header{Name: "tool", Mode: 0o6755, Uid: 33, Gid: 33, PAXRecords: map[string]string{capability: "any"}})
+	if err := errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	taken, err := n.ImportSnapshot(t.Context(), "default", "files", &imported)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.ExportSnapshot(t.Context(), "default", "files", taken.Generation, &exported); err != nil {
+		t.Fatal(err)
+	}
+	r := tar.NewReader(&exported)
+	h, err := r.Next()
+	for err == nil && h.Typeflag == tar.TypeDir {
+		h, err = r.Next()
+	}
+	if err != nil || h.Mode != 0o755 || h.Uid == 33 || h.Gid == 33 || h.PAXRecords[capability] != "" {
+		t.Errorf("the snapshot has %+v: %v", h, err)
+	}
 }

@@ -136,3 +136,26 @@ func TestOnlyQueriesAreRepeated(t *testing.T) {
 		}
 	}
 }
+
+func TestLocalDashboardIsPrivate(t *testing.T) {
+	t.Parallel()
+	tokens := map[string]bool{}
+	for range 2 {
+		l, err := ListenLocal(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		address := l.listener.Addr().String()
+		l.listener.Close()
+		if !strings.HasPrefix(address, "127.0.0.1:") || len(l.token) < 20 || tokens[l.token] {
+			t.Errorf("the dashboard listens on %s, with the token %q", address, l.token)
+		}
+		tokens[l.token] = true
+	}
+	ask := serve(t, answering(func(http.ResponseWriter, *http.Request) {}))
+	for _, request := range []string{"GET /", "GET /v1/x"} {
+		if cookie := ask(request).header.Get("Set-Cookie"); cookie != "" {
+			t.Errorf("%s sets the cookie %q", request, cookie)
+		}
+	}
+}

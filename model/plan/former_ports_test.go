@@ -133,3 +133,16 @@ func TestOnlyNewImageServersKeepOutTheirMachine(t *testing.T) {
 		}
 	}
 }
+
+// A Compose port on 127.0.0.1 becomes a fixed number that is exposed to the cluster only.
+func TestImageServerOnLoopbackStaysClosed(t *testing.T) {
+	t.Parallel()
+	for expose, closed := range map[string]bool{"cluster": true, "public": false} {
+		c := clusterForImages(t)
+		c.S.Version = state.ApplicationVersion
+		c.Run(postgresImage("db", fmt.Sprintf("replicas = 0\nport \"main\" {\n assign = 5432\n expose = %q\n}", expose)))
+		if got := c.Instance("db").Closes("main"); got != closed {
+			t.Errorf("with expose = %q, the port is closed to other machines: %t", expose, got)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -375,5 +376,49 @@ func BenchmarkReconnect(b *testing.B) {
 		_, y := connect(b, one, other, time.Second)
 		must(b, Stop(one.DataDir, one.Name))
 		ends(b, y)
+	}
+}
+
+// canaryWatch notes whether a stream contains a text.
+type canaryWatch struct {
+	canary, seen []byte
+	found        *atomic.Bool
+}
+
+func (w *canaryWatch) Write(b []byte) (int, error) {
+	w.seen = append(w.seen, b...)
+	if bytes.Contains(w.seen, w.canary) {
+		w.found.Store(true)
+	}
+	return len(b), nil
+}
+
+func TestStreamIsEncrypted(t *testing.T) {
+	canary := []byte("a row of the database")
+	var readable atomic.Bool
+	a, b := newPair(t)
+	for _, n := range []*node{a, b} {
+		peer := n.Peer[0]
+		tap := serve(t, func(near *net.TCPConn) {
+			far, err := net.Dial("tcp", peer)
+			if err != nil {
+				return
+			}
+			defer far.Close()
+			go func() {
+				defer far.Close()
+				io.Copy(far, io.TeeReader(near, &canaryWatch{canary: canary, found: &readable}))
+			}()
+			io.Copy(near, io.TeeReader(far, &canaryWatch{canary: canary, found: &readable}))
+		})
+		n.Peer = []string{tap.Addr().String()}
+	}
+	ensure(t, a, b)
+	x, y := connect(t, a, b, quickly)
+	_, err := x[0].Write(canary)
+	must(t, err)
+	got := make([]byte, len(canary))
+	if _, err := io.ReadFull(y[0], got); err != nil || !bytes.Equal(got, canary) || readable.Load() {
+		t.Errorf("%q arrived (%v), and was readable on the way: %t", got, err, readable.Load())
 	}
 }

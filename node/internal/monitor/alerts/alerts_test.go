@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -159,5 +160,18 @@ func TestRecoveredReceiversAreMuted(t *testing.T) {
 	a.Test(t.Context(), "")
 	if results, err := a.Test(t.Context(), "ops"); err != nil || results[0].Error != "" || len(w.got) != 1 {
 		t.Errorf("%d messages, want only the test by name: %+v, %v", len(w.got), results, err)
+	}
+}
+
+func TestOnlyManagersReadAReceiver(t *testing.T) {
+	t.Parallel()
+	w := newSite(t)
+	r := w.s.Receivers.At("ops")
+	if plain, err := decrypt(r, w.servers["a"].keys); err != nil || !bytes.Contains(plain, []byte("http://")) {
+		t.Errorf("a manager reads %q: %v", plain, err)
+	}
+	_, err := decrypt(r, keyring.Keys{bytes.Repeat([]byte{1}, 32)})
+	if stored := fmt.Sprint(r) + string(r.Box); err == nil || strings.Contains(stored, "http://") {
+		t.Errorf("the receiver's URL is readable without the managers' key: %q, %v", stored, err)
 	}
 }

@@ -334,3 +334,17 @@ func TestIngressWhoseNodesAreGone(t *testing.T) {
 	w.deploy(state.Ingress{Hosts: []string{shop}, Nodes: []string{"removed"}})
 	w.awaitProblem("ingress_unserved no node serves " + shop)
 }
+
+func TestNewAccountHasANewKey(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, acmetest.Config{})
+	w.deploy(shopIngress)
+	first := w.served(shop, "")
+	old := w.s.Load().Cluster.Issuers.Account.URL
+	w.configure(api.CertificateSettingsRequest{NewAccount: true})
+	w.must(w.renew())
+	w.served(shop, first.Serial)
+	if account := w.s.Load().Cluster.Issuers.Account.URL; account == old { // a CA returns the same account for the same key
+		t.Errorf("the cluster still has the account %s", account)
+	}
+}
