@@ -4,6 +4,9 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -140,6 +143,28 @@ func keepsToHerSystem(t *testing.T, ann *api.Client, admin *testNode) {
 	contains(t, strings.Join(warnings, "\n"), "the account nobody is shared with other")
 	if _, err := deploy(ann, "shop", as("nobody")+"# changed"); err != nil {
 		t.Errorf("she cannot deploy what an admin has deployed: %v", err)
+	}
+	if os.Geteuid() == 0 {
+		checkOnlyAdminActsAsRoot(t, ann, admin.Client)
+	}
+}
+
+func checkOnlyAdminActsAsRoot(t *testing.T, ann, admin *api.Client) {
+	t.Helper()
+	asRoot := func(c *api.Client) (string, error) {
+		var out strings.Builder
+		req := api.ExecRequest{System: "shop", Service: "db", User: "root", Command: []string{"id", "-u"}}
+		_, err := c.Exec(t.Context(), req, api.ExecStreams{In: http.NoBody, Out: &out, Errors: io.Discard})
+		return out.String(), err
+	}
+	await(t, time.Minute, func() string {
+		if out, err := asRoot(admin); out != "0\n" {
+			return fmt.Sprintf("the admin got %q, %v", out, err)
+		}
+		return ""
+	})
+	if out, err := asRoot(ann); api.CodeOf(err) != api.CodeDenied {
+		t.Errorf("she ran a command as the node's root: %q, %v", out, err)
 	}
 }
 

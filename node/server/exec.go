@@ -37,7 +37,7 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRe
 }
 
 func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest) error {
-	target, err := n.target(r.Context(), inst, req.User, len(req.Command) > 0)
+	target, err := n.target(r, inst, req.User, len(req.Command) > 0)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	if inst.Node != n.id.ID {
 		return n.passOn(w, r, callCopy, inst, body)
 	}
-	target, err := n.target(r.Context(), inst, req.User, true)
+	target, err := n.target(r, inst, req.User, true)
 	if err != nil {
 		return err
 	}
@@ -83,8 +83,9 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 }
 
 // target finds the process of a local instance. withCommand is as in agent.Shell.
-func (n *Server) target(ctx context.Context, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
-	t = session.Target{User: user, MayBeRoot: n.cfg.AllowRoot}
+func (n *Server) target(r *http.Request, inst state.Instance, user string, withCommand bool) (t session.Target, err error) {
+	ctx := r.Context()
+	t = session.Target{User: user, MayBeRoot: n.mayBeRoot(r, inst)}
 	observed := func() bool {
 		t.PID = n.cfg.Agent.Observed()[inst.Key].PID
 		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
@@ -97,7 +98,11 @@ func (n *Server) target(ctx context.Context, inst state.Instance, user string, w
 			return t, err
 		}
 	}
-	if t.Shell, err = agent.Shell(n.cfg.Agent, inst, withCommand); err != nil {
+	shell := agent.UnprivilegedShell
+	if t.MayBeRoot {
+		shell = agent.Shell
+	}
+	if t.Shell, err = shell(n.cfg.Agent, inst, withCommand); err != nil {
 		return t, err
 	}
 	t.Given, err = n.cfg.Agent.Environment(ctx, inst.Key)

@@ -44,7 +44,7 @@ func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneO
 			if !req.NoEntrypoint {
 				req.Command = slices.Concat(fresh.Entrypoint, req.Command)
 			}
-			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.cfg.AllowRoot, Env: req.Env, Workdir: req.Workdir}.Exec(ctx, b, req.Command)
+			code, err = session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.mayBeRoot(r, inst), Env: req.Env, Workdir: req.Workdir}.Exec(ctx, b, req.Command)
 			return err
 		})
 		return code, err

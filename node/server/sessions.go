@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -38,6 +40,22 @@ func upgrading[Q any](serve func(w http.ResponseWriter, r *http.Request, req Q, 
 // askerHeader names the original caller of a forwarded connection.
 const askerHeader = "Isonomia-Asker"
 
+// limitedHeader is "true" if the original caller of a forwarded connection may deploy only some systems.
+const limitedHeader = "Isonomia-Limited"
+
+func (n *Server) isLimited(r *http.Request) bool {
+	if access.Node(r.Context()) != "" {
+		return r.Header.Get(limitedHeader) == "true"
+	}
+	return !access.MaySeeAll(r.Context(), n.known.State())
+}
+
+// mayBeRoot reports whether a session may act as the node's root, or as another of its accounts. That gives access to all
+// systems, so a limited caller may do it only in a service that has such access anyway.
+func (n *Server) mayBeRoot(r *http.Request, inst state.Instance) bool {
+	return n.cfg.AllowRoot && (!n.isLimited(r) || rights.Of(inst.Spec).Root)
+}
+
 // passOn leads a session to the node of an instance, unless it comes from a node already.
 func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
 	if access.Node(r.Context()) != "" {
@@ -47,7 +65,8 @@ func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall
 	if knowsSessionLinks := n.fsm.State().Nodes.At(inst.Node).StateMax >= state.ComparisonVersion; knowsSessionLinks {
 		nodes = nodes.ForSession()
 	}
-	return rpc.Proxy(call, w, r, nodes, inst.Node, body, http.Header{askerHeader: {access.Asker(r.Context(), "")}})
+	caller := http.Header{askerHeader: {access.Asker(r.Context(), "")}, limitedHeader: {strconv.FormatBool(n.isLimited(r))}}
+	return rpc.Proxy(call, w, r, nodes, inst.Node, body, caller)
 }
 
 func (n *Server) noProcess(inst state.Instance) error {

@@ -20,7 +20,7 @@ type Target struct {
 	Shell runner.Command
 
 	User      string // in place of the service's own
-	MayBeRoot bool   // the node allows that
+	MayBeRoot bool   // the node allows that, and the caller may deploy all systems
 
 	Env     []string // as in api.ExecRequest
 	Workdir string
@@ -74,7 +74,7 @@ func (t Target) enter(b process.Beside) (_ process.Beside, err error) {
 	}
 	if errors.Is(err, process.ErrMachineUser) {
 		err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused to act as %q: %v", t.User, err),
-			Hint: `Leave out --user, give an image isolation = "container", or run the node's agent as root with --allow-root.`}
+			Hint: `Leave out --user, or give an image isolation = "container". Otherwise the node's agent must run as root with --allow-root, and you must be allowed to deploy all systems.`}
 	}
 	return b, err
 }
