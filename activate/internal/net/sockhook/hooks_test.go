@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
@@ -23,6 +22,9 @@ const (
 	remoteName, remotePort, remoteIP6 = "240.0.0.2:80", "10.9.0.2:8001", "[fd09::2]:8001"
 	frontAddress                      = "127.128.0.2:7000"
 )
+
+// GiveOwnPort calls address.GiveOwn. An external test file sets it, because package address imports this package indirectly.
+var GiveOwnPort func(group *os.File, says, gets int) error
 
 // shopTable has a closed service on this node, and one elsewhere.
 func shopTable() Table {
@@ -198,7 +200,7 @@ func TestBesideFixedPorts(t *testing.T) {
 	l := shopLab(t)
 	l.start("image", Start{System: "shop", CloseAll: true, Closed: []int{20000}})
 	group, err := os.Open(filepath.Join(l.root, "image"))
-	l.must(err, address.GiveOwn(group, []address.Own{{Says: 80, Gets: 20000, Inside: true}}, true), group.Close())
+	l.must(err, GiveOwnPort(group, 80, 20000), group.Close())
 	front, dns := l.as(keeper).serve(frontAddress), l.serve(":7053")
 	for _, port := range []string{":80", ":53"} {
 		s := l.as("image").serve(port)
