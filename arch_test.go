@@ -131,12 +131,13 @@ func TestWorkGoesThroughTheRunner(t *testing.T) {
 // TestWorkHasAUser keeps a command from running as the agent because its User was forgotten. A model can choose the programs of most modules.
 func TestWorkHasAUser(t *testing.T) {
 	exceptions := map[string]string{
-		"activate/dysnomia":                "needs a node that allows root",
-		"activate/systemd":                 "needs a node that allows root",
-		"activate/statedir/statedir.go":    "the machine's cp keeps owners",
-		"activate/redis/shell.go":          "the agent chooses the user of a shell",
-		"node/internal/data/drill/sandbox": "this program, which gives each service of a drill its user",
-		"node/agent/drill_inside.go":       "the keeper of a drill",
+		"activate/dysnomia":                 "needs a node that allows root",
+		"activate/systemd":                  "needs a node that allows root",
+		"activate/statedir/statedir.go":     "the machine's cp keeps owners",
+		"activate/redis/shell.go":           "the agent chooses the user of a shell",
+		"node/internal/data/drill/sandbox":  "this program, which gives each service of a drill its user",
+		"node/agent/drill_inside.go":        "the keeper of a drill",
+		"node/internal/machine/firewall.go": "only root may list the rules of a firewall",
 	}
 	for _, p := range list(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)

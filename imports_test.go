@@ -86,7 +86,7 @@ var libraries = []struct{ packages, users set }{
 	{"github.com/cilium/ebpf/... github.com/vishvananda/netlink/...", "activate/address activate/internal/net/... node/internal/data/drill/sandbox internal/net/floating internal/net/localsock"},
 	{"github.com/mdlayher/...", "internal/net/floating"},
 	{"github.com/libdns/...", "node/internal/net/dnsprovider"},
-	{"github.com/moby/... github.com/opencontainers/runtime-spec/...", "activate/internal/oci activate/process"},
+	{"github.com/moby/... github.com/opencontainers/runtime-spec/...", "activate/internal/oci activate/process node/server"},
 	{"github.com/lib/pq/...", "internal/pgserver/..."},
 	{"modernc.org/sqlite/...", "activate/sqlite"},
 	{"github.com/getkin/kin-openapi/...", "node/internal/api/openapi"},

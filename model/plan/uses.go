@@ -1,8 +1,8 @@
 package plan
 
 import (
-	"net"
 	"net/netip"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -191,7 +191,7 @@ func (c *composer) outwardValues(s *config.Service, id string) (values map[strin
 
 // isOnNode reports whether HOST:PORT is on one of the cluster's machines, as far as State knows.
 func isOnNode(s *state.State, address string) bool {
-	host, _, _ := net.SplitHostPort(address)
+	host := (&url.URL{Host: address}).Hostname()
 	ip, err := netip.ParseAddr(host)
 	if err == nil {
 		host = ip.Unmap().String()

@@ -1,12 +1,11 @@
 package machine
 
 import (
+	"bytes"
 	"context"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
 )
 
@@ -24,17 +23,17 @@ var firewallProbes = []struct {
 }
 
 // ActiveFirewall returns the name of a firewall that drops incoming connections by default, or "". Only root can see most firewalls.
-func ActiveFirewall(ctx context.Context) string {
+func ActiveFirewall(ctx context.Context) string { return activeFirewall(ctx, nil) }
+
+// activeFirewall takes enter as in runner.Command.
+func activeFirewall(ctx context.Context, enter func() error) string {
 	ctx, cancel := context.WithTimeout(ctx, doctor.Timeout)
 	defer cancel()
 	for _, probe := range firewallProbes {
-		program, err := exec.LookPath(probe.program)
-		if err != nil {
-			program = filepath.Join("/usr/sbin", probe.program)
-		}
-		cmd := exec.CommandContext(ctx, program, probe.args...)
-		cmd.Env = append(os.Environ(), "LC_ALL=C")
-		if out, err := cmd.Output(); err == nil && probe.active.Match(out) {
+		c := runner.Command{Program: probe.program, Dirs: []string{"/usr/sbin"}, Args: probe.args, Env: []string{"LC_ALL=C"}, Timeout: doctor.Timeout, Enter: enter}
+		var out bytes.Buffer
+		c.Stdout = &out
+		if runner.Run(ctx, c) == nil && probe.active.Match(out.Bytes()) {
 			return probe.firewall
 		}
 	}

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -31,7 +32,13 @@ func TestFirewallIsActiveIfItDropsInputByDefault(t *testing.T) {
 			if err := nft.Run(); err != nil {
 				return err
 			}
-			if got := ActiveFirewall(t.Context()); (got != "") != want {
+			namespace, err := os.Open("/proc/thread-self/ns/net")
+			if err != nil {
+				return err
+			}
+			defer namespace.Close()
+			enter := func() error { return unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET) }
+			if got := activeFirewall(t.Context(), enter); (got != "") != want {
 				t.Errorf("%s: got %q", chain, got)
 			}
 			return nil
