@@ -3,15 +3,12 @@ package node
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -94,51 +91,17 @@ func TestFailuresQuoteNoSecret(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		text, err := json.Marshal(status)
+		history, err := n.HistoryWithChanges(t.Context(), api.HistoryQuery{}) // has the failure after the rollback
+		if err != nil {
+			return err.Error()
+		}
+		text, err := json.Marshal([]any{status, history})
 		if err != nil || strings.Contains(string(text), canary) {
-			t.Fatalf("the status has the secret: %s, %v", text, err)
+			t.Fatalf("the status or the history has the secret: %s, %v", text, err)
 		}
 		if !strings.Contains(string(text), "wrong password (secret db)") {
-			return "the status does not quote the service: " + string(text)
+			return "neither the status nor the history quotes the service: " + string(text)
 		}
 		return ""
 	})
-}
-
-// TestProxyIsUnprivileged also checks the groups, because the agent's group may use the agent's socket.
-func TestProxyIsUnprivileged(t *testing.T) {
-	t.Parallel()
-	if os.Geteuid() != 0 {
-		testkit.Missing(t, "only root gives the proxy its own user")
-	}
-	n := startNode(t, "n1", nil)
-	n.deploy(echoModel(t, "n1", "1"), nil)
-	s := n.fsm.State()
-	port := s.ServiceInstances(api.DefaultSystem, "echo")[0].Spec.Ports["tcp"]
-	conn, err := net.Dial("tcp", net.JoinHostPort(s.Nodes.At(n.id.ID).Host, strconv.Itoa(port))) // the first client starts the proxy
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	await(t, time.Minute, func() string {
-		status := proxyStatus(n.cfg.Dir)
-		for _, want := range []string{fmt.Sprintf("Uid: %[1]d %[1]d %[1]d %[1]d Gid: %[1]d %[1]d %[1]d %[1]d ", handoff.UID), "Groups: NStgid:", "CapPrm: 0000000000000000"} {
-			if !strings.Contains(status, want) {
-				return fmt.Sprintf("the proxy's status lacks %q: %s", want, status)
-			}
-		}
-		return ""
-	})
-}
-
-// proxyStatus returns the kernel's status of the proxy of a data directory, on one line; "" if no proxy runs.
-func proxyStatus(dir string) string {
-	processes, _ := filepath.Glob("/proc/[0-9]*")
-	for _, process := range processes {
-		if command, _ := os.ReadFile(process + "/cmdline"); strings.HasSuffix(string(command), "\x00proxy\x00"+dir+"\x00") {
-			status, _ := os.ReadFile(process + "/status")
-			return strings.Join(strings.Fields(string(status)), " ")
-		}
-	}
-	return ""
 }

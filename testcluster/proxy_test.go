@@ -106,7 +106,9 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 	must("while it sleeps", call("nap:80"))
 	must("at first", call(db))
 	pid := awaitProxies(t, near, 1)[0]
-	deployed(t, near.Exec(t.Context(), "/bin/grep", "-Eq", fmt.Sprintf(`^Uid:(\s%d){4}$`, handoff.UID), "/proc/"+pid+"/status"))
+	for _, line := range []string{fmt.Sprintf(`^Uid:(\s%d){4}$`, handoff.UID), fmt.Sprintf(`^Gid:(\s%d){4}$`, handoff.UID), `^Groups:\s*$`, `^CapPrm:\s0+$`} {
+		deployed(t, near.Exec(t.Context(), "/bin/grep", "-Eq", line, "/proc/"+pid+"/status"))
+	}
 
 	far.KillAgent() // the only voter goes first, so that no node is marked down
 	near.KillAgent()

@@ -103,8 +103,8 @@ func TestDeployedServicesKeepTheirUserIDs(t *testing.T) {
 	c, yaml := newSite(t), writer+pinned("n1")
 	c.announce("n1", map[string]string{state.AttrRoot: "no", state.AttrAllows: "/srv"})
 	c.run(yaml)
-	if _, err := c.deploy("default", yaml+"x-isonomia: {path_owners: node}"); err == nil || !strings.Contains(err.Error(), "--allow-owners") {
-		t.Fatal(err)
+	if _, err := c.deploy("default", yaml+"x-isonomia: {path_owners: node}"); !strings.Contains(fmt.Sprintf("%#v", err), "--allow-owners") {
+		t.Fatalf("%#v", err)
 	}
 	c.announce("n1", map[string]string{state.AttrAllows: "owners:/srv"})
 	for _, step := range [][2]string{
