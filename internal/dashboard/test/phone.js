@@ -104,7 +104,10 @@ await step("the overview names what brings each system back from a dead node", a
   await visit("/");
   await cluster("power-off-data-node");
   await see(`To bring shop back, take over from ${DATA_NODE}`, ".outage");
-  await see(new RegExp(`To bring wiki back, start ${DATA_NODE} again.*No node that is up has a copy of the data of pages`), ".outage");
+  await see(
+    new RegExp(`To bring wiki back, start ${DATA_NODE} again.*No node that is up has a copy of the data of pages`),
+    ".outage",
+  );
   assert.equal(await button("Take over", page.locator(".outage .notice", { hasText: "wiki" })).count(), 0);
   await inspect("overview");
 });
