@@ -118,8 +118,8 @@ func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) 
 			expires = "expired"
 		}
 		role := tok.Role
-		if len(tok.Systems) > 0 {
-			role += " for " + strings.Join(tok.Systems, ",")
+		if tok.Systems != nil {
+			role += " for " + strings.Join(*tok.Systems, ",")
 		}
 		rows = append(rows, []string{tok.ID, role, strconv.Itoa(tok.UsesLeft), expires, duration(now.Sub(tok.Created)) + " ago", tok.By})
 	}

@@ -29,7 +29,15 @@ const (
 )
 
 func (r Right) String() string {
-	return [...]string{"do nothing", "read the cluster state", "see logs", "deploy", "operate the cluster"}[r]
+	return [...]string{"do nothing", "look", "see logs", "deploy", "operate the cluster"}[r]
+}
+
+// action returns the words for a right in a refusal. Programs may rely on the texts of String, which therefore stay.
+func (r Right) action() string {
+	if r == Look {
+		return "read the cluster state"
+	}
+	return r.String()
 }
 
 // rightsOf maps the roles of people to rights. A revoked person has no role.
@@ -152,7 +160,7 @@ func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) h
 		p, _ := s.Principal(by.person)
 		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(forScrapers, req.URL.Path)
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
-			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: g.remedy(by, needs, req.URL.Path)}
+			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs.action()), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
 		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !ofNoSystem {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only, and has no access to other systems", p.Name, p.Role, strings.Join(p.Systems, ", ")),

@@ -65,8 +65,8 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		switch {
 		case err == nil:
 			a.addresses.keeperRenewed()
-			if a.cfg.Routes != nil {
-				a.cfg.Routes.KeeperRenewed()
+			if routes, listens := a.cfg.Routes.(renewalListener); listens {
+				routes.KeeperRenewed()
 			}
 			a.wake()
 			a.cfg.Log.Info("the keeper process, which supervises services, now runs this release")

@@ -15,9 +15,10 @@ type Routes interface {
 	Follow(ctx context.Context, s *state.State, ill map[string]string)
 	// Await returns when that is done.
 	Await(ctx context.Context, s *state.State)
-	// KeeperRenewed says that the keeper runs another program, which may understand more of the routes.
-	KeeperRenewed()
 }
+
+// renewalListener is a Routes that wants to know when the keeper runs another program, which may understand more of the routes.
+type renewalListener interface{ KeeperRenewed() }
 
 func (a *Agent) followRoutes(ctx context.Context, s *state.State) {
 	if a.cfg.Routes != nil {

@@ -310,7 +310,8 @@ type Token struct {
 	Expires  time.Time `json:"expires"`
 	Created  time.Time `json:"created"`
 	By       string    `json:"by"`
-	Systems  []string  `json:"systems,omitempty"` // to which the token limits its workers or its user; absent without a limit
+	// Systems are those to which the token limits its workers or its user. They are absent without a limit.
+	Systems *[]string `json:"systems,omitempty"`
 }
 
 // MissingRequest is the body of POST /v1/objects/missing: hex ids, at most 10,000. The answer is MissingReply. The

@@ -18,7 +18,11 @@ import (
 func (n *Server) getTokens(*http.Request) (any, error) {
 	out := []api.Token{}
 	for _, t := range n.known.State().Tokens.All() {
-		out = append(out, api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By, Systems: t.Systems})
+		token := api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By}
+		if len(t.Systems) > 0 {
+			token.Systems = &t.Systems // a pointer keeps the released type comparable
+		}
+		out = append(out, token)
 	}
 	slices.SortFunc(out, func(a, b api.Token) int { return a.Created.Compare(b.Created) })
 	return out, nil
