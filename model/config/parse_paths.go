@@ -16,6 +16,14 @@ func (p *parser) nodePathsAttribute(a *attribute) *attribute {
 	return a
 }
 
+// sidecarAttribute notes Model.SidecarAttribute.
+func (p *parser) sidecarAttribute(a *attribute) *attribute {
+	if a != nil && p.model.SidecarAttribute.Name == "" {
+		p.model.SidecarAttribute = Named{a.name, a.nameAt}
+	}
+	return a
+}
+
 // nodePaths reads what a run block says about the files of the node.
 func (p *parser) nodePaths(d *serviceDecl, c content) {
 	d.Run.PathOwners = p.read.oneOf(p.nodePathsAttribute(c.has("path_owners")), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")

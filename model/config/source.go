@@ -36,6 +36,8 @@ type Model struct {
 	NetworkAttribute Named
 	// NodePathsAttribute is the first attribute that needs state.NodePathsVersion; zero if there is none.
 	NodePathsAttribute Named
+	// SidecarAttribute is the first attribute that needs state.SidecarVersion; zero if there is none.
+	SidecarAttribute Named
 
 	redactor *strings.Replacer // nil without sensitive variables
 }

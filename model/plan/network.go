@@ -19,6 +19,10 @@ func (c *composer) checkNetworkVersion() {
 		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
 		return
 	}
+	if a := c.in.Model.SidecarAttribute; a.Name != "" && c.in.State.Version < state.SidecarVersion {
+		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
+		return
+	}
 	if a := c.in.Model.NetworkAttribute; a.Name != "" && !c.in.Adapt && c.in.State.Version < state.NetworkVersion {
 		c.fail(a.Range, fmt.Sprintf("the model uses %s, which not all nodes support yet", a.Name), upgradeHint)
 	}

@@ -109,6 +109,10 @@ const ProjectFilesVersion = 22
 // DedicatedWorkerVersion is the first version of State in which a worker's join token can limit the worker to some systems.
 const DedicatedWorkerVersion = 23
 
+// SidecarVersion is the first version of State in which a container can have devices, privileges, the network of its node or of
+// another container, and private copies of files. It also has dependencies that need not become ready.
+const SidecarVersion = 24
+
 // MaxProjectBytes bounds the Compose files and variables of a deployment, compressed and encrypted.
 const MaxProjectBytes = 256 << 10
 
