@@ -48,7 +48,8 @@ type Config struct {
 
 // Manager has one node's part in the certificates.
 type Manager struct {
-	cfg Config
+	cfg         Config
+	lagPatience time.Duration // tests shorten it
 
 	registering sync.Mutex   // held while the account is made
 	signing     sync.Mutex   // held while the local CA is made
@@ -61,7 +62,7 @@ type Manager struct {
 }
 
 // New returns a Manager that does nothing before Run and Lead.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
+func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagPatience: defaultLagPatience} }
 
 // inputs are the parts of State that certificates depend on. Most entries of the log change none of them.
 type inputs struct {

@@ -38,10 +38,16 @@ type client struct {
 	status int
 	header http.Header
 	body   []byte
+
+	firstMisses  map[string]time.Time // by URL: since when the CA has not found it
+	missingSince time.Time            // that time for the last request; zero unless lag explains the answer
+	finalized    bool                 // the CA may have begun to issue the certificate
+	issued       bool                 // the CA has said that the order is valid
 }
 
 func newClient(directory, roots string) *client {
 	c := &client{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
+	c.firstMisses = map[string]time.Time{}
 	if roots != "" {
 		c.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		c.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(roots))
@@ -55,6 +61,7 @@ func (c *client) close() { c.transport.CloseIdleConnections() }
 // RoundTrip implements http.RoundTripper.
 func (c *client) RoundTrip(req *http.Request) (*http.Response, error) {
 	c.status, c.header, c.body = 0, nil, nil
+	c.missingSince = time.Time{}
 	resp, err := c.transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
@@ -64,6 +71,7 @@ func (c *client) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	c.status, c.header, resp.Body = resp.StatusCode, resp.Header, io.NopCloser(bytes.NewReader(c.body))
+	c.noteLag(req.URL.String())
 	return resp, nil
 }
 
@@ -73,9 +81,9 @@ func (c *client) busy() bool {
 }
 
 // explain gives the error of the last request its kind.
-func (c *client) explain(err error) error {
-	if _, explained := errors.AsType[*setbackError](err); explained || err == nil {
-		return err
+func (c *client) explain(err error) *setbackError {
+	if e, explained := errors.AsType[*setbackError](err); explained {
+		return &setbackError{kind: e.kind, err: err, until: e.until}
 	}
 	e := &setbackError{err: plainly(err)}
 	switch after := c.header.Get("Retry-After"); {

@@ -32,9 +32,12 @@ func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err er
 	defer cancel()
 	c := newClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
 	defer c.close()
-	chain, err := j.fetchChain(ctx, c)
+	chain, err := j.fetchChainDespiteLag(ctx, c)
 	if p, _ := errors.AsType[acme.Problem](err); p.Type == acme.ProblemTypeAccountDoesNotExist {
 		return issued, cmp.Or(j.forgetAccount(ctx), plainly(err))
+	}
+	if err != nil && j.mustKeepOrder(c) {
+		return issued, keepingOrder(c.explain(err))
 	}
 	if err != nil {
 		return issued, c.explain(err)
@@ -44,9 +47,6 @@ func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err er
 }
 
 func (j *job) fetchChain(ctx context.Context, c *client) ([]byte, error) {
-	if err := j.logIn(ctx, c); err != nil {
-		return nil, err
-	}
 	o, err := j.openOrder(ctx, c)
 	for last := ""; err == nil && o.Status != acme.StatusValid; {
 		if o.Status == last {
@@ -59,6 +59,7 @@ func (j *job) fetchChain(ctx context.Context, c *client) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.issued = true
 	chains, err := c.GetCertificateChain(ctx, c.account, o.Certificate)
 	if err != nil {
 		return nil, err
@@ -69,6 +70,7 @@ func (j *job) fetchChain(ctx context.Context, c *client) ([]byte, error) {
 func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
 	switch o.Status {
 	case acme.StatusProcessing:
+		c.finalized = true
 		return nil
 	case acme.StatusReady:
 		return j.finalize(ctx, c, o)
@@ -95,8 +97,10 @@ func (j *job) openOrder(ctx context.Context, c *client) (o acme.Order, err error
 		o, err = c.findOrder(ctx, identifier(j.host))
 	default:
 		o, err = c.GetOrder(ctx, c.account, acme.Order{Location: next.Order.URL})
-		if c.status == http.StatusNotFound || !o.Expires.IsZero() && o.Expires.Before(j.Now) {
+		isGone := c.status == http.StatusNotFound && !j.mayCatchUp(c) && !j.mustKeepOrder(c)
+		if isGone || !o.Expires.IsZero() && o.Expires.Before(j.Now) {
 			o, err = acme.Order{}, nil
+			c.finalized, c.issued = false, false
 		}
 	}
 	if err == nil && o.Location == "" {
@@ -141,6 +145,9 @@ func (j *job) finalize(ctx context.Context, c *client, o acme.Order) error {
 		return err
 	}
 	_, err = c.FinalizeOrder(ctx, c.account, o, der)
+	if c.firstMisses[o.Finalize].IsZero() { // an error may come from the polls that follow the request
+		c.finalized = true
+	}
 	return err
 }
 
