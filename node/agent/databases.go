@@ -62,15 +62,31 @@ func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (service
 }
 
 // checkDatabase refuses an image that cannot open its data.
-func (i *instances) checkDatabase(_ context.Context, s *state.State, r state.Instance) error {
+func (i *instances) checkDatabase(ctx context.Context, s *state.State, r state.Instance) error {
 	db, ok := i.databaseOf(s, r.InstanceSpec)
 	if !ok || !plan.OpensDataAsTheyAre(s, r.InstanceSpec, db.Volume) {
 		return nil
 	}
+	i.flushPredecessors(ctx, s, db)
 	if err := db.CheckData(process.VolumeFiles(db.in)); err != nil {
 		return stays{err}
 	}
 	return nil
+}
+
+// flushPredecessors has the running versions of a database write their data, if the new version may be unable to read them.
+func (i *instances) flushPredecessors(ctx context.Context, s *state.State, db imageDatabase) {
+	ctx, cancel := context.WithTimeout(ctx, flushPatience)
+	defer cancel()
+	for r := range s.InstancesOn(db.spec.Node, db.spec.System, state.Active) {
+		pid := i.own.pid(r.Key)
+		if r.Service != db.spec.Service || pid == 0 {
+			continue
+		}
+		if old, ok := i.databaseOf(s, r.InstanceSpec); ok && db.MayRefuseDataOf(old.Server) {
+			_ = process.SessionWith(old.in, old.Server, pid).Flush(ctx) // after a failure, the files that are there decide
+		}
+	}
 }
 
 // flushDatabases has the running databases in the state of r write out what is only in their memory, and reports whether all did.

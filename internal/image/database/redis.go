@@ -41,28 +41,10 @@ func (redis) whyUnopenable(s Server, files Files) string {
 		return ""
 	}
 	format, _ := strconv.Atoi(header[1] + header[2])
-	if newest := newestRDB(s.env); newest > 0 && format > newest {
-		return fmt.Sprintf("the image reads the RDB format up to version %d, but %s has version %d", newest, name, format)
+	if why := rdbSupportOf(s.env).whyUnreadable(format); why != "" {
+		return fmt.Sprintf("%s has version %d of the RDB format, %s", name, format, why)
 	}
 	return ""
-}
-
-// newestRDB returns the last version of the format that an image reads; 0 = unknown.
-func newestRDB(env map[string]string) int {
-	switch valkey, version := seriesOf(env["VALKEY_VERSION"]), seriesOf(env["REDIS_VERSION"]); {
-	case valkey.before(series{9, 0}):
-		return 11
-	case valkey.known():
-	case version.before(series{7, 0}):
-		return 9
-	case version.before(series{7, 2}):
-		return 10
-	case version.before(series{7, 4}):
-		return 11
-	case version.before(series{8, 0}):
-		return 12
-	}
-	return 0
 }
 
 // ask returns the reply to a command. The client prints an error as it does any other reply.

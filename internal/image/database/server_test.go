@@ -68,11 +68,43 @@ func TestCheckData(t *testing.T) {
 		{official("mysqld", "MYSQL_VERSION=8.4.1-1.el9"), my + "mysql_upgrade_history", `[{"version":"8.4.0"},{"version":"9.1.0"}]`, "later"},
 		{official("redis-server", "REDIS_VERSION=7.2.5"), "/data/dump.rdb", "REDIS0011", ""},
 		{official("valkey-server", "VALKEY_VERSION=8.0.1"), "/data/dump.rdb", "REDIS0012", "has version 12"},
+		{official("valkey-server", "VALKEY_VERSION=8.0.1"), "/data/dump.rdb", "VALKEY080", "only up to version 11"},
+		{official("valkey-server", "VALKEY_VERSION=9.0.3"), "/data/dump.rdb", "REDIS0011", ""},
+		{official("valkey-server", "VALKEY_VERSION=9.0.3"), "/data/dump.rdb", "VALKEY080", ""},
+		{official("valkey-server", "VALKEY_VERSION=9.0.3"), "/data/dump.rdb", "REDIS0012", "Valkey does not read"},
+		{official("valkey-server", "VALKEY_VERSION=10.0.0"), "/data/dump.rdb", "REDIS0014", "Valkey does not read"},
+		{official("valkey-server", "VALKEY_VERSION=10.0.0"), "/data/dump.rdb", "VALKEY081", ""},
+		{official("valkey-server", "VALKEY_VERSION=9.1.0", "--rdb-version-check", "relaxed"), "/data/dump.rdb", "REDIS0012", ""},
+		{official("redis-server", "REDIS_VERSION=8.10.2"), "/data/dump.rdb", "VALKEY080", "Redis does not read"},
+		{official("redis-server", "REDIS_VERSION=8.10.2"), "/data/dump.rdb", "REDIS0015", ""},
+		{official("redis-server", "REDIS_VERSION=8.6.3"), "/data/dump.rdb", "REDIS0014", "only up to version 13"},
+		{official("redis-server", "REDIS_DOWNLOAD_URL=https://example.org/tags/8.4.0.tar.gz"), "/data/dump.rdb", "VALKEY080", "Redis does not read"},
+		{official("redis-server", ""), "/data/dump.rdb", "VALKEY080", ""},
 	} {
 		s, _ := Recognise(test.program)
 		err := s.CheckData(func(path string) string { return map[string]string{test.file: test.text}[path] })
 		if (err == nil) != (test.refusal == "") || !strings.Contains(fmt.Sprint(err), test.refusal) {
 			t.Errorf("%v on %s: %v, want %q", test.program.Env, test.file, err, test.refusal)
+		}
+	}
+}
+
+func TestMayRefuseDataOf(t *testing.T) {
+	for _, test := range []struct {
+		writer, reader string
+		want           bool
+	}{
+		{"REDIS_VERSION=7.4.1", "VALKEY_VERSION=9.0.3", true},
+		{"REDIS_VERSION=9.0.0", "VALKEY_VERSION=9.0.3", true},
+		{"VALKEY_VERSION=9.0.3", "REDIS_VERSION=8.8.0", true},
+		{"REDIS_VERSION=7.2.5", "VALKEY_VERSION=9.0.3", false},
+		{"REDIS_VERSION=7.4.1", "REDIS_VERSION=8.8.0", false},
+		{"REDIS_VERSION=9.0.0", "REDIS_VERSION=9.0.1", false},
+	} {
+		writer, _ := Recognise(official("redis-server", test.writer))
+		reader, _ := Recognise(official("redis-server", test.reader))
+		if got := reader.MayRefuseDataOf(writer); got != test.want {
+			t.Errorf("from %s to %s: %v", test.writer, test.reader, got)
 		}
 	}
 }
