@@ -89,6 +89,50 @@ func TestConvertWithoutPackages(t *testing.T) {
 	converted(t, onTwoPlatforms, nix.Store{Root: t.TempDir()}, "is not in the Nix store", `"linux/arm64" = "`+hash+"arm/", "managed = false", "other on pi differ")
 }
 
+func TestProcessesAndSockets(t *testing.T) {
+	t.Parallel()
+	const (
+		serviceFile = "etc/systemd/system/hello.service"
+		socketFile  = "etc/systemd/system/hello.socket"
+		simple      = "[Service]\nExecStart=/bin/hello '3000'\n"
+		byModule    = `module = "systemd-unit"`
+	)
+	withSocket := func(text string) map[string]string {
+		return map[string]string{serviceFile: simple, socketFile: "[Unit]\nDescription=x\n[Socket]\n" + text}
+	}
+	for name, test := range map[string]struct {
+		module string
+		files  map[string]string
+		wants  []string
+	}{
+		"daemon":         {"process", map[string]string{"bin/hello": ""}, []string{`settings = { module = "process" }`, "becomes a daemon"}},
+		"legacy process": {"process", map[string]string{"bin/hello": "", "etc/process_config": ""}, []string{`command = ["bin/hello"]`, `listen = "service"`}},
+		"legacy socket":  {"process", map[string]string{"bin/hello": "", "etc/socket": "[Socket]\nListenStream=3000"}, []string{`listen = "fds" } on_demand {}`}},
+		"socket":         {"systemd-unit", withSocket("ListenStream=3000\nAccept=no"), []string{`port "main" { assign = 3000 listen = "fds" } on_demand {} run`}},
+		"several sockets": {"systemd-unit", withSocket("ListenStream=1\nListenStream=\nListenStream=0.0.0.0:80\nListenStream=[::]:80\nListenDatagram=53\nFileDescriptorName=web\nBacklog=5"),
+			[]string{`port "web" { assign = 80 listen = "fds" } port "web-2" { assign = 53 listen = "fds" protocol = "udp" } on_demand`, "web-2 instead of web", "package: Backlog"}},
+		"standard input": {"systemd-unit", map[string]string{serviceFile: simple + "StandardInput=socket", socketFile: "ListenStream=3000"}, []string{`accept = "wait"`}},
+		"loopback":       {"systemd-unit", withSocket("ListenStream=127.0.0.1:80"), []string{byModule, "not a port at all addresses"}},
+		"Unix socket":    {"systemd-unit", withSocket("ListenStream=/run/hello"), []string{byModule}},
+		"accept":         {"systemd-unit", withSocket("ListenStream=80\nAccept=yes"), []string{byModule, "Accept=yes"}},
+		"TCP and UDP":    {"systemd-unit", withSocket("ListenStream=53\nListenDatagram=53"), []string{byModule, "both TCP and UDP"}},
+		"no socket":      {"systemd-unit", withSocket(""), []string{byModule, "no ListenStream"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			store := nix.Store{Root: t.TempDir()}
+			for file, text := range test.files {
+				write(t, store.Root+hash+"hello/"+file, text)
+			}
+			converted(t, fmt.Sprintf(`<manifest version="2">
+<services><service name="a"><name>WebApp</name><type>%[1]s</type><pkg>%[2]shello</pkg></service></services>
+<infrastructure><target name="n1"/></infrastructure>
+<serviceMappings><mapping><service>a</service><container>%[1]s</container><target>n1</target></mapping></serviceMappings>
+</manifest>`, test.module, hash), store, test.wants...)
+		})
+	}
+}
+
 func TestBadManifests(t *testing.T) {
 	t.Parallel()
 	with := func(old, text string) string { return strings.Replace(manifest, old, text, 1) }

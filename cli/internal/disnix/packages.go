@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"path"
 	"regexp"
@@ -30,6 +31,8 @@ type program struct {
 	env              map[string]string
 	dir, umask, user string
 	others           []string // settings that have no counterpart
+	activation       socketUnit
+	socketIsStdin    bool
 }
 
 // list returns the paths in a directory of the store; none if it is missing.
@@ -62,20 +65,29 @@ func (c *converter) program(s *service) (program, error) {
 		files := slices.DeleteFunc(c.list(s.pkg), func(p string) bool { return path.Ext(p) != ".json" })
 		return c.fromFile(files, ".json", parseManagedProcess)
 	case types.SystemdUnit:
-		files := slices.DeleteFunc(c.list(s.pkg+"/etc/systemd/system"), func(p string) bool { return path.Ext(p) == ".wants" })
-		return c.fromFile(files, ".service", parseUnit)
+		return c.unitProgram(s)
+	}
+	return c.legacyProgram(s)
+}
+
+// legacyProgram reads a package for the module process. That module expects a daemon. Only its legacy version, which had
+// systemd run the program, expects one in the foreground. A package shows that it is for that version by the files that only it reads.
+func (c *converter) legacyProgram(s *service) (program, error) {
+	has := func(name string) bool {
+		_, err := c.store.Find(path.Join(s.pkg, name))
+		return err == nil
+	}
+	if has("etc/dysnomia/process") || !slices.ContainsFunc([]string{"etc/process_config", "etc/socket", "etc/systemd-config"}, has) {
+		return program{}, errDaemon
 	}
 	programs := c.list(s.pkg + "/bin")
-	if len(c.list(s.pkg+"/etc/dysnomia/process")) > 0 {
-		return program{}, errDaemon
-	} else if len(programs) != 1 {
+	if len(programs) != 1 {
 		return program{}, fmt.Errorf("the service's package has %d programs in bin, not exactly one", len(programs))
 	}
 	p := program{command: []string{"bin/" + path.Base(programs[0])}}
-	for _, name := range []string{"dysnomia-support", "etc/process_config", "etc/socket", "etc/systemd-config"} {
-		if _, err := c.store.Find(path.Join(s.pkg, name)); err == nil {
-			p.others = append(p.others, name)
-		}
+	p.others = slices.DeleteFunc([]string{"dysnomia-support", "etc/process_config", "etc/systemd-config"}, func(name string) bool { return !has(name) })
+	if has("etc/socket") {
+		return c.withSockets(p, s.pkg+"/etc/socket")
 	}
 	c.note(ToDo, s.name, "%s must stay in the foreground. If it becomes a daemon, add the option that prevents that", p.command[0])
 	return p, nil
@@ -148,19 +160,31 @@ var (
 	unitQuoted = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
 )
 
+// unitSettings yields the assignments in a unit of systemd, whatever their section.
+func unitSettings(text string) iter.Seq2[string, string] {
+	return func(yield func(key, value string) bool) {
+		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
+			key, value, _ := strings.Cut(line, "=")
+			if key = strings.TrimSpace(key); identifier.MatchString(key) && !yield(key, strings.TrimSpace(value)) {
+				return
+			}
+		}
+	}
+}
+
 // parseUnit reads a unit of systemd that runs one plain command in the foreground.
 func parseUnit(text string) (program, error) {
 	p := program{env: map[string]string{}}
 	plain := map[string]*string{"WorkingDirectory": &p.dir, "UMask": &p.umask, "User": &p.user}
-	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
-		key, value, _ := strings.Cut(line, "=")
-		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+	for key, value := range unitSettings(text) {
 		words := unitWord.FindAllString(value, -1)
 		for i, word := range words {
 			words[i] = unitQuoted.ReplaceAllString(word, "$1$2")
 		}
 		switch {
-		case value == "" || !identifier.MatchString(key):
+		case value == "", key == "Description":
+		case key == "StandardInput" && value == "socket":
+			p.socketIsStdin = true
 		case key == "Type":
 			if !slices.Contains([]string{"simple", "exec", "notify"}, value) {
 				return p, fmt.Errorf("its unit has Type=%s", value)

@@ -173,6 +173,9 @@ func isPorts(resource string) bool { return strings.HasSuffix(strings.ToLower(re
 
 // ports returns blocks for the ports that a service is known to listen on. The numbers are built into its package and its clients.
 func (c *converter) ports(s *service, f form) (text string) {
+	if len(f.program.activation.sockets) > 0 {
+		return c.onDemand(s, f.program)
+	}
 	seen, taken := map[int]bool{}, names{}
 	add := func(name, value, source string) {
 		n, _ := strconv.Atoi(value)

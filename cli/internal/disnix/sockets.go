@@ -1,0 +1,127 @@
+package disnix
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// socket is one that systemd opens for a service.
+type socket struct {
+	port int
+	udp  bool
+}
+
+// socketUnit is what a *.socket file of systemd says.
+type socketUnit struct {
+	sockets []socket // in the order in which the program gets them
+	name    string   // in LISTEN_FDNAMES
+	others  []string // settings that have no counterpart
+}
+
+// unitProgram reads a package with one service unit, and perhaps a socket unit of the same name. Dysnomia then starts only the socket.
+func (c *converter) unitProgram(s *service) (program, error) {
+	files := slices.DeleteFunc(c.list(s.pkg+"/etc/systemd/system"), func(p string) bool { return path.Ext(p) == ".wants" })
+	var socketFile string
+	if len(files) == 2 && files[1] == strings.TrimSuffix(files[0], ".service")+".socket" {
+		socketFile, files = files[1], files[:1]
+	}
+	p, err := c.fromFile(files, ".service", parseUnit)
+	if err != nil || socketFile == "" {
+		return p, err
+	}
+	return c.withSockets(p, socketFile)
+}
+
+// withSockets adds the sockets of a socket unit to a program.
+func (c *converter) withSockets(p program, file string) (program, error) {
+	text, err := c.read(file)
+	if err != nil {
+		return p, err
+	}
+	if p.activation, err = parseSocketUnit(text); err != nil {
+		return p, err
+	}
+	if p.socketIsStdin && len(p.activation.sockets) > 1 {
+		return p, errors.New("the service's unit has StandardInput=socket, but several sockets")
+	}
+	p.others = append(p.others, p.activation.others...)
+	return p, nil
+}
+
+// parseSocketUnit reads a socket unit that passes its listening sockets to one process.
+func parseSocketUnit(text string) (u socketUnit, _ error) {
+	for key, value := range unitSettings(text) {
+		switch {
+		case strings.HasPrefix(key, "Listen") && value == "":
+			u.sockets = nil
+		case key == "ListenStream", key == "ListenDatagram":
+			if err := u.listen(key, value); err != nil {
+				return u, err
+			}
+		case key == "FileDescriptorName":
+			u.name = value
+		case strings.HasPrefix(key, "Listen"), key == "Service", key == "BindToDevice", key == "Accept" && isYes(value):
+			return u, fmt.Errorf("the service's socket unit has %s=%s", key, value)
+		case key != "Accept" && key != "Description" && key != "WantedBy":
+			u.others = append(u.others, key)
+		}
+	}
+	if len(u.sockets) == 0 {
+		return u, errors.New("the service's socket unit has no ListenStream or ListenDatagram")
+	}
+	return u, nil
+}
+
+// listen adds the socket of a ListenStream or ListenDatagram. The same port for IPv4 and IPv6 becomes one socket.
+func (u *socketUnit) listen(key, address string) error {
+	port, ok := portAtAllAddresses(address)
+	if !ok { // clients have the address built in, and a port block would open it to more of them
+		return fmt.Errorf("%s=%s in the service's socket unit is not a port at all addresses", key, address)
+	}
+	udp := key == "ListenDatagram"
+	if slices.Contains(u.sockets, socket{port, !udp}) {
+		return fmt.Errorf("the service's socket unit has port %d for both TCP and UDP, but a process inherits only one socket for each number", port)
+	}
+	if !slices.Contains(u.sockets, socket{port, udp}) {
+		u.sockets = append(u.sockets, socket{port, udp})
+	}
+	return nil
+}
+
+func isYes(value string) bool {
+	return slices.Contains([]string{"1", "yes", "y", "true", "t", "on"}, strings.ToLower(value))
+}
+
+func portAtAllAddresses(address string) (port int, ok bool) {
+	port, err := strconv.Atoi(strings.TrimPrefix(strings.TrimPrefix(address, "0.0.0.0:"), "[::]:"))
+	return port, err == nil && port >= 1 && port <= math.MaxUint16
+}
+
+// onDemand returns the blocks of a service that systemd started at the first connection.
+func (c *converter) onDemand(s *service, p program) (text string) {
+	taken := names{}
+	for _, socket := range p.activation.sockets {
+		body := fmt.Sprintf("assign = %d\n", socket.port)
+		if p.socketIsStdin {
+			body += "accept = \"wait\"\n"
+		} else {
+			body += "listen = \"fds\"\n"
+		}
+		if socket.udp {
+			body += "protocol = \"udp\"\n"
+		}
+		name := taken.add(cmp.Or(p.activation.name, "main"))
+		if p.activation.name != "" && name != p.activation.name {
+			c.note(Changed, s.name, "the name of port %d in LISTEN_FDNAMES is now %s instead of %s", socket.port, name, p.activation.name)
+		}
+		text += block("port", name, body)
+	}
+	c.note(Changed, s.name, "the service's socket unit became on_demand. Unlike systemd, Isonomia also stops the program while it is unused; on_demand.idle sets after how long")
+	return text + "on_demand {}\n"
+}
