@@ -133,13 +133,15 @@ func (k *keeper) giveContainerNames(in *instance) error {
 	return errors.Join(err, in.spec.Namespace.Run([]int{in.pid}, give))
 }
 
-// removeContainer frees what a start has beside its processes, if it is a container.
+// removeContainer frees what a start has beside its processes, if it runs an image.
 func (k *keeper) removeContainer(in *instance) {
-	if in.spec.IDBase == 0 || in.group == nil || !in.group.HoldsFamily() {
+	if in.spec.Root == nil || in.group == nil || !in.group.HoldsFamily() {
 		return
 	}
-	k.disconnect(in)
-	k.ranges.Release(in.spec.IDBase)
+	if in.spec.IDBase != 0 {
+		k.disconnect(in)
+		k.ranges.Release(in.spec.IDBase)
+	}
 	group, _ := in.group.Dirs()
 	if err := (oci.Bundle{Cgroup: group}).Remove(); err != nil {
 		k.log.Warn("cannot clean up after a container that has exited", "id", in.spec.ID, "error", err)

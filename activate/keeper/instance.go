@@ -178,9 +178,10 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	for _, f := range files {
 		attr.Files = append(attr.Files, f.Fd())
 	}
+	view := k.withImageProfile(in, k.withNames(in, k.viewOf(spec, root)))
 	var exit <-chan syscall.WaitStatus
 	in.started = time.Now()
-	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: k.withNames(in, k.viewOf(spec, root)), user: user, group: in.group})
+	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: view, user: user, group: in.group})
 	relative.main = in.pid
 	in.group.Born()
 	if in.pid != 0 {

@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
@@ -251,12 +252,13 @@ func credentialOf(proc string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: ids["Uid"][1], Gid: ids["Gid"][1], Groups: ids["Groups"]}, nil
 }
 
-// enterNamespaces moves this thread, and so its children, into the namespaces of a process.
+// enterNamespaces moves this thread, and so its children, into the namespaces of a process, and into its AppArmor profile if it runs an image.
 func enterNamespaces(process string) error {
 	proc, err := liveThread(process)
 	if err != nil {
 		return err
 	}
+	apparmor.EnterLike(proc)
 	for _, ns := range []string{"net", "ipc", "uts", "pid", "mnt"} {
 		there, err := os.Readlink(filepath.Join(proc, "ns", ns))
 		here, _ := os.Readlink("/proc/thread-self/ns/" + ns)

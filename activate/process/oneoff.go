@@ -62,6 +62,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	if err := makeDirs(in, spec.User); err != nil {
 		return out, err
 	}
+	loadImageProfile(in)
 	ctx, cancel := withinLaunch(context.WithoutCancel(ctx), in) // Stop would miss a launch that is under way
 	defer cancel()
 	st, err := o.programs.keeper.Start(ctx, spec)

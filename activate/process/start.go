@@ -93,6 +93,7 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
+	loadImageProfile(in)
 	chooseRuntime(ctx, in, spec.Container)
 	return m.keeper.Arm(ctx, spec)
 }
@@ -128,6 +129,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 			return keeper.Status{}, err
 		}
 	}
+	loadImageProfile(in)
 	chooseRuntime(ctx, in, spec.Container)
 	ctx, cancel := withinLaunch(ctx, in)
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/image/database"
 	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -32,6 +33,7 @@ func OpenImage(in activate.Instance) (*Image, error) {
 	if _, inside := server.PlaceInVolume(); !ok || !inside {
 		return nil, fmt.Errorf("the data directory %s is not in a writable volume: mount a volume at that directory", cmp.Or(server.DataDir, "of "+in.Service))
 	}
+	loadImageProfile(in)
 	files, err := filesOf(in)
 	return &Image{server, filled, files}, err
 }
@@ -79,6 +81,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 				root.Binds = append(root.Binds, b)
 			}
 		}
+		apparmor.Enter()
 		return root.Become(owner, user)
 	}
 }

@@ -20,6 +20,8 @@ const (
 	CodeContainers Code = "containers"
 	// Checks, for root only, that an overlay file system can be mounted, which container images need. Otherwise the result is a warning.
 	CodeOverlay Code = "overlay"
+	// Checks, for root only and if the machine has AppArmor, that the profile for container images loads. Otherwise the result is a warning.
+	CodeAppArmor Code = "apparmor"
 	// Checks that the kernel loads the BPF program that routes connections to services. Otherwise the result is a warning.
 	CodeBPF Code = "bpf"
 	// Checks that a process can be started in a cgroup v2. Otherwise the result is a warning.

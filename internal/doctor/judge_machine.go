@@ -38,6 +38,8 @@ var features = []struct {
 		"sysctl user.max_mnt_namespaces  # must not be 0; a container needs CAP_SYS_ADMIN", ""},
 	{CodeOverlay, "container images can be mounted", "no overlay file system can be mounted", "Container images do not run on this machine.",
 		"sudo modprobe overlay  # and keep --data on ext4, xfs or btrfs", ""},
+	{CodeAppArmor, "container images get an AppArmor profile of their own", "the AppArmor profile for container images cannot be loaded", "Images run, but the machine's profile for a program also restricts an image's program at the same path.",
+		"sudo apt-get install apparmor  # needs AppArmor 3.0; then restart the affected services", ""},
 	{CodeBPF, "the kernel can route connections to services with BPF", "BPF programs cannot be loaded", "The keeper process relays connections instead of the kernel. Relaying is slower, and services do not see their clients' addresses.",
 		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
 	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",

@@ -2,7 +2,6 @@ package oci
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -113,6 +112,14 @@ func (b Bundle) makeDirectory(runtime string) error {
 	if !slices.Contains(installed, runtime) {
 		runtime = installed[0]
 	}
+	if err := b.MakeEmpty(); err != nil {
+		return err
+	}
+	return os.Symlink(runtime, b.path(runtimeLink))
+}
+
+// MakeEmpty writes a bundle without a container. That is enough for the launcher to kill the control group when the keeper dies.
+func (b Bundle) MakeEmpty() error {
 	if err := b.Remove(); err != nil {
 		return err
 	}
@@ -125,7 +132,7 @@ func (b Bundle) makeDirectory(runtime string) error {
 			return err
 		}
 	}
-	return cmp.Or(os.Symlink(runtime, b.path(runtimeLink)), os.Symlink(b.Cgroup, b.path(cgroupLink)))
+	return os.Symlink(b.Cgroup, b.path(cgroupLink))
 }
 
 // writeConfig must run in the mount namespace in which root and mounts are staged.

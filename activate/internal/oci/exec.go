@@ -16,6 +16,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -54,6 +55,7 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 			_ = f.Chmod(0o666)
 		}
 	}
+	apparmor.Enter() // the command inherits the profile from the runtime
 	argv := b.command(log, "exec", "--process", process, "--pid-file", pid)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir = []string{"PATH=" + Path}, "/"

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
@@ -79,6 +80,9 @@ func (l Launch) run(args ...string) error {
 		words[i] = shellword.Quote(w)
 	}
 	script := fmt.Sprintf("cd %s || exit\nnsenter --mount=view %s >out 2>err\necho $? >status\n", shellword.Quote(dir), strings.Join(words, " "))
+	if apparmor.Usable() { // the container inherits the profile from the runtime
+		script = apparmor.ShellCommand + "\n" + script
+	}
 	if err := cmp.Or(err, os.WriteFile(dir+"/script", []byte(script), 0o600), answer.SetReadDeadline(time.Now().Add(cmp.Or(l.timeout, runtimeTimeout)))); err != nil {
 		return err
 	}

@@ -29,8 +29,11 @@ chroot root systemctl add-wants multi-user.target wired.service
 printf '%s\n' 'UsePAM no' 'HostKey /etc/ssh/ssh_host_ed25519_key' >root/etc/ssh/sshd_config.d/quick.conf
 
 prepare_qemu() {
-  # The profiles of a hundred programs that are not installed take a minute to compile.
-  find root/etc/apparmor.d -maxdepth 1 -type f ! -name runc ! -name crun ! -name unprivileged_userns -delete
+  # Compiling all hundred profiles takes a minute of each boot. Those for the runtimes and for the programs in test images stay active.
+  mkdir -p root/etc/apparmor.d/disable
+  for profile in $(find root/etc/apparmor.d -maxdepth 1 -type f ! -name runc ! -name crun ! -name unprivileged_userns ! -name busybox -printf '%f\n'); do
+    ln -s ../$profile root/etc/apparmor.d/disable/
+  done
   version=$(ls root/lib/modules)
   modules() { chroot root modprobe -S $version -a --show-depends "$@" | awk '$1 == "insmod" && !seen[$2]++ { print "root" $2 }'; }
   early='virtio_pci virtio_blk virtio_net virtio_rng crc32c_generic ext4'

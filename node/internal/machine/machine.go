@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
 	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
@@ -27,6 +28,9 @@ func TryKernel(agent int) *doctor.Machine {
 	if m.Root {
 		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
 		m.Features[doctor.CodeMirror] = tryMirror()
+		if apparmor.Needed() {
+			m.Features[doctor.CodeAppArmor] = apparmor.Load()
+		}
 		if _, err := keeper.ContainerRuntime(); err != nil {
 			m.Containers = &doctor.Containers{Err: err, LacksRuntime: errors.Is(err, keeper.ErrNoRuntime)}
 		}
