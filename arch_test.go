@@ -102,6 +102,7 @@ var startsPrograms = map[string]string{
 	"internal/upload":       "git, for the modes of files on Windows",
 	"node/build":            "builds, in their sandbox",
 
+	"internal/linux/apparmor":           "apparmor_parser, which loads the profile for images",
 	"internal/mirror/drbd":              "the tools of DRBD and XFS",
 	"internal/mirror/detached":          "relay and syncer",
 	"internal/mirror/syncer/syncertest": "tests",
