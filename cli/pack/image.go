@@ -135,10 +135,11 @@ func openIndex(files fileSet, raw []byte, system string, more int) (layered, err
 	return l, nil
 }
 
-// choose returns the only image, or the one for system. It skips entries for the platform "unknown", which are
-// signatures or bills of materials.
+// choose returns the only image, or the one for system. It skips signatures and bills of materials.
 func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
-	all = slices.DeleteFunc(slices.Clone(all), func(d v1.Descriptor) bool { return d.Platform != nil && d.Platform.OS == "unknown" })
+	if len(all) > 1 { // a single entry is the image, whatever its type says
+		all = slices.DeleteFunc(slices.Clone(all), isAttachment)
+	}
 	all = slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest }) // each tag has a line
 	if len(all) == 1 {
 		return all[0], nil

@@ -1,0 +1,19 @@
+package pack
+
+import (
+	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/types"
+)
+
+// isAttachment reports whether an entry of an index is about an image, as an attestation or a signature is. Each tool marks that in its own way.
+func isAttachment(d v1.Descriptor) bool {
+	artifact := types.MediaType(d.ArtifactType) // some tools put the type of an image's configuration here
+	cosignKind, fromCosign := strings.CutPrefix(d.Annotations["kind"], "dev.cosignproject.cosign/")
+	return d.Platform != nil && d.Platform.OS == "unknown" ||
+		d.Annotations["vnd.docker.reference.type"] == "attestation-manifest" ||
+		d.Annotations["io.containerd.manifest.subject"] != "" ||
+		fromCosign && !strings.HasPrefix(cosignKind, "image") ||
+		artifact != "" && artifact != types.OCIConfigJSON && artifact != types.DockerConfigJSON
+}
