@@ -76,6 +76,7 @@ func TestImagesHaveTheirOwnAppArmorProfile(t *testing.T) {
 		deployed(t, shell("ln -sf /bin/false /usr/local/sbin/runc"))
 	}
 	says(t, shell(doctor), 0, "get an AppArmor profile of their own")
+	first.prints("old", "cat /proc/1/attr/current", "strict (enforce)") // it keeps its profile, and exec still works
 
 	plain := newComposeProject(t, n, "plain")
 	deployed(t, plain.deploy(profileModel, "--system", plain.system))

@@ -55,7 +55,7 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 			_ = f.Chmod(0o666)
 		}
 	}
-	apparmor.Enter() // the command inherits the profile from the runtime
+	b.enterProfile()
 	argv := b.command(log, "exec", "--process", process, "--pid-file", pid)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir = []string{"PATH=" + Path}, "/"
@@ -73,6 +73,14 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 		return 0, fmt.Errorf("run %q: %w", e.Argv[0], cmp.Or(loggedError(log), err))
 	}
 	return cmd.ProcessState.ExitCode(), nil
+}
+
+// enterProfile gives the calling thread the container's AppArmor profile, which a command then inherits from the runtime. A container that
+// began without that profile may have one of the machine's, which lets only an unconfined runtime enter its namespaces.
+func (b Bundle) enterProfile() {
+	if pid, err := readNumber(b.path(pidFile)); err == nil {
+		apparmor.EnterLike(filepath.Join("/proc", strconv.Itoa(pid)))
+	}
 }
 
 func (b Bundle) frozen() bool {
