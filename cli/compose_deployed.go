@@ -57,6 +57,9 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
 	project.Imports = !project.FirstTranslation
 	project.SecondCopy = has.SecondCopy
+	isNew := has.TraefikLabels && opts.Deployed == nil
+	project.IgnoresTraefik = !isNew && !op.compose.retranslate && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
+	project.MayBeDeployed = !has.KeepsProjects
 	op.options.configure(project, op.rebuild)
 	return project, nil
 }
@@ -143,10 +146,13 @@ func (op *operation) addProject() {
 	if len(m.KeptBuilds) > 0 {
 		op.sayf("Not building %s again. To rebuild, add --build.", strings.Join(m.KeptBuilds, ", "))
 	}
-	if !op.project.keepsProjects {
-		return
+	if op.project.keepsProjects {
+		op.storeProject()
 	}
-	project := m.Stored()
+}
+
+func (op *operation) storeProject() {
+	project := op.compose.model.Stored()
 	encoded, _ := json.Marshal(project) // plain data always encodes
 	if isTooLargeToKeep(encoded) {
 		op.notes = append(op.notes, fmt.Sprintf("the cluster does not keep this project's files, because they are larger than %d KB when compressed", state.MaxProjectBytes>>10))

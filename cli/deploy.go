@@ -47,6 +47,7 @@ type operation struct {
 	imports              importFlags
 	options              deployOptions
 	project              deployedProject
+	edits                editState
 	pulled               *pulledImages       // nil if there are none
 	dependents           map[string][]string // by service: those that wait for it to start
 	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
@@ -107,6 +108,7 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 	if op.dryRun {
 		return op.showDeployPlan(ctx)
 	}
+	defer op.warnOfUncopiedEdits()
 	return op.execute(ctx)
 }
 
@@ -224,7 +226,15 @@ func (op *operation) change(ctx context.Context) *client.Change {
 	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout,
 		UpdatesProject: op.project.mayDiffer}
 	if op.kind != runKind {
-		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
+		ch.Approve = func(plan api.Plan) error {
+			if err := op.consent(ctx, ch, plan); err != nil {
+				return err
+			}
+			if len(plan.Strangers) > 0 && !ch.Replace { // the leader will refuse the deployment
+				return nil
+			}
+			return op.copyEdits(ctx, ch, isUnmounted)
+		}
 	}
 	if !op.yes && !op.cannotAsk() {
 		ch.Replans = math.MaxInt // a person sees each plan
@@ -298,6 +308,9 @@ func (op *operation) checkServices(ctx context.Context) error {
 }
 
 func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.WatchEvent) error {
+	if err := op.copyRemainingEdits(ctx, d); err != nil {
+		return err
+	}
 	gc, err := op.flows(op.client, op.saying()).Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
@@ -320,7 +333,8 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 		Outcome string               `json:"outcome,omitempty"`
 		Why     string               `json:"why,omitempty"`
 		Deleted []api.CollectedState `json:"deleted_states,omitempty"`
-	}{reply, outcome, why, op.deleted})
+		editedFiles
+	}{reply, outcome, why, op.deleted, op.edits.editedFiles})
 }
 
 // consent shows the plan and asks.

@@ -33,6 +33,8 @@ type deployOptions struct {
 	forceRecreate  bool
 	startStopped   bool
 	keepRunning    bool
+
+	copyEdits, forgetEdits bool
 }
 
 // register adds the flags. The present values are their defaults.
@@ -54,6 +56,8 @@ func (o *deployOptions) register(cmd *cobra.Command) {
 	flags.BoolVar(&o.forceRecreate, "force-recreate", false, "restart the services even if their configuration and images have not changed")
 	flags.BoolVar(&o.startStopped, "start-stopped", o.isUp, "also start the services that a user has stopped")
 	flags.BoolVar(&o.keepRunning, "keep-running", o.isUp, "if a service fails in the first deployment, leave the other services running")
+	flags.BoolVar(&o.copyEdits, "copy-edits", false, "copy the edited files that git tracks into the volumes of the project's directories without asking, and restart the services that mount them")
+	flags.BoolVar(&o.forgetEdits, "forget-edits", false, "do not copy those edited files, and do not list them again until they are edited again")
 }
 
 func (o *deployOptions) check() error {
@@ -62,6 +66,8 @@ func (o *deployOptions) check() error {
 		return usagef("write always, missing, never or policy", "--pull cannot be %q", o.pull)
 	case o.build && o.noBuild:
 		return usagef("use only one of the two flags", "--build and --no-build exclude each other, so they cannot be used together")
+	case o.copyEdits && o.forgetEdits:
+		return usagef("use only one of the two flags", "--copy-edits and --forget-edits exclude each other, so they cannot be used together")
 	}
 	return nil
 }
@@ -74,7 +80,7 @@ func (o *deployOptions) newFeature() string {
 	switch {
 	case o.isUp:
 		return "this command"
-	case len(o.services) > 0 || o.noBuild || o.keepsOrphans() || o.forceRecreate || o.startStopped || o.keepRunning:
+	case len(o.services) > 0 || o.noBuild || o.keepsOrphans() || o.forceRecreate || o.startStopped || o.keepRunning || o.copyEdits:
 		return "these options"
 	}
 	return ""

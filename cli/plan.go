@@ -56,7 +56,10 @@ func (op *operation) showDeployPlan(ctx context.Context) error {
 		return err
 	}
 	if op.compose.relocateAll(plan.Warnings); op.json {
-		return op.printJSON(plan)
+		return op.printJSON(struct {
+			api.Plan
+			editedFiles
+		}{plan, op.edits.editedFiles})
 	}
 	op.sayContext()
 	_, err = op.out.Write([]byte(op.inContext(renderPlan(plan, op.paint(), op.wrapWidth()))))

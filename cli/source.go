@@ -73,7 +73,10 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return op.importData(ctx, m.Config)
+	if err := op.importData(ctx, m.Config); err != nil {
+		return err
+	}
+	return op.offerEdits(ctx)
 }
 
 // loadForCluster is loadModel with what the cluster knows of a Compose project. It also settles which system is meant.

@@ -22,6 +22,9 @@ type CopyRequest struct {
 	Upload bool   `json:"upload,omitempty"` // to the service
 	// Owners keeps the numbers of users and groups. With it, ask for the protocol isonomia-exec-2.
 	Owners bool `json:"owners,omitempty"`
+	// EvenIfStopped uses a fresh instance, as POST /v1/run does, if the service is stopped, sleeps or fails. Only what is copied
+	// into a volume outlives that instance.
+	EvenIfStopped bool `json:"even_if_stopped,omitempty"`
 }
 
 func (r CopyRequest) needsProtocol2() bool { return r.Owners }

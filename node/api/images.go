@@ -42,6 +42,8 @@ type ImageReply struct {
 	SecondCopy bool `json:"second_copy,omitempty"`
 	// KeepsProjects says that all nodes support PlanRequest.Project and the fields that follow it.
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
+	// TraefikLabels says that all nodes are of a release in which Traefik's labels become the ingress of a new project.
+	TraefikLabels bool `json:"traefik_labels,omitempty"`
 }
 
 // Values of ImageReply.Translation.

@@ -39,6 +39,8 @@ type DeployedProject struct {
 	// Undeployed names the services of the model that were taken out. Down says that the whole system was.
 	Undeployed []string `json:"undeployed,omitempty"`
 	Down       bool     `json:"down,omitempty"`
+	// Labels says what the Compose files of all kept generations call each volume and mount, by its service in the model.
+	Labels map[string]string `json:"labels,omitempty"`
 }
 
 // Project returns the Compose project of a deployment. The error has CodeNotFound if the deployment was not made from one.
@@ -74,6 +76,7 @@ type inputsOutline struct {
 	Builds    map[string]string `json:"builds"`
 	Unapplied []string          `json:"unapplied"`
 	Warnings  []string          `json:"warnings"`
+	Tracked   json.RawMessage   `json:"tracked,omitempty"` // only short hashes
 }
 
 // Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.

@@ -57,12 +57,20 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 
 // postCopy opens a session whose input or output is a tar archive.
 func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
-	inst, err := instanceToEnter(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
+	choose := instanceToEnter
+	if req.EvenIfStopped {
+		choose = oneOffOriginal
+	}
+	inst, err := choose(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
 	if err != nil {
 		return err
 	}
 	if inst.Node != n.id.ID {
 		return n.passOn(w, r, callCopy, inst, body)
+	}
+	// An active instance has no process between two restarts.
+	if req.EvenIfStopped && types.Runs(inst.Spec.Type) && (!isActive(inst) || n.cfg.Agent.Observed()[inst.Key].PID == 0) {
+		return n.copyInFreshInstance(w, r, inst, req)
 	}
 	target, err := n.target(r, inst, req.User, true)
 	if err != nil {
@@ -74,12 +82,16 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	})
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (int, error) {
-		code, err := target.Copy(ctx, b, process.Copy{Path: req.Path, Name: cmp.Or(req.Top, filecopy.Contents), Upload: req.Upload, Owners: req.Owners})
+		code, err := target.Copy(ctx, b, copyOf(req))
 		if n.cfg.Agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
 			return 0, interrupted(inst)
 		}
 		return code, err
 	})
+}
+
+func copyOf(req api.CopyRequest) process.Copy {
+	return process.Copy{Path: req.Path, Name: cmp.Or(req.Top, filecopy.Contents), Upload: req.Upload, Owners: req.Owners}
 }
 
 // target finds the process of a local instance. withCommand is as in agent.Shell.

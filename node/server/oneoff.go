@@ -51,6 +51,21 @@ func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneO
 	})
 }
 
+// copyInFreshInstance reaches the volumes of a local service that has no process.
+func (n *Server) copyInFreshInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
+	n.tellSession(r, inst, req.User, "cp was run in a fresh instance")
+	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return holdsItsPlace(s, inst.Key) })
+	defer done()
+	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
+		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.mayBeRoot(r, inst)}
+			code, err = target.Copy(ctx, b, copyOf(req))
+			return err
+		})
+		return code, err
+	})
+}
+
 // holdsItsPlace reports whether an instance, running or not, still has its packages, its user id and its data on its node.
 func holdsItsPlace(s *state.State, key string) bool {
 	r, ok := s.Instances.Get(key)

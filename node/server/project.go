@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // deployedProject asks the leader, because only the leader surely has the managers' keys and the newest deployment. Without a
@@ -77,7 +78,8 @@ func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.Dep
 	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
 	project, err := n.cfg.Vault.OpenProject(req.System, in.Source.Project)
 	return api.DeployedProject{System: req.System, Generation: in.Last, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
-		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0}, err
+		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,
+		Labels: view.Labels(s, req.System).Services}, err
 }
 
 // sourceOf returns the source that a deploy request brings, without its project: only the leader can encrypt that.

@@ -156,6 +156,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 	more := files{".env": "PASSWORD=hush", "open.env": "A=1\nB='hush", "cut.env": "\nTOKEN=a$hush", "bomb.env": variables, "conf/x": "", "base.yaml": "services:\n  b:\n    pid: host"}
 	for yaml, want := range map[string]string{
 		web + "    privileged: true":                              "compose.yaml:4 error privileged",
+		web + "    use_api_socket: true":                          "compose.yaml:4 warning No Docker",
 		"name: магазин\n" + web:                                   `compose.yaml:1 warning called "my_shop"`,
 		web + "    labels: [a=b]":                                 "compose.yaml:4 warning labels has no effect",
 		web + "    port: [80]":                                    `compose.yaml:4 error "ports"?`,
@@ -165,7 +166,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		web + "    user: a: b":                                    "compose.yaml:4 error mapping values",
 		web + "    depends_on:\n    - db":                         "compose.yaml:5 error undefined service",
 		web + "    volumes:\n    - vol:/v":                        "compose.yaml:5 error Add the missing declaration",
-		web + "    volumes:\n    - /a\n    - /run/docker.sock:/s": "compose.yaml:6 error no Docker",
+		web + "    volumes:\n    - /a\n    - /run/docker.sock:/s": "compose.yaml:6 warning No Docker",
 		web + "    volumes: ['./conf:/c']":                        "compose.yaml:4 warning do not arrive",
 		web + "    volumes: ['./none:/c:ro']":                     "compose.yaml:4 error does not exist",
 		web + "    sysctls:\n      vm.swappiness: 1":              "compose.yaml:5 error cannot set",

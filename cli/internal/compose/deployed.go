@@ -37,6 +37,7 @@ type Deployed struct {
 type deployment struct {
 	Deployed
 	inputs
+	parsed *config.Model // see bindsOf
 }
 
 func (p *Project) useDeployed(d *Deployed) {

@@ -16,7 +16,7 @@ import (
 // Under Docker, the machine and the container share a directory of the project. Here the container has a copy.
 
 const (
-	copiedOnce  = "%s is data, so only the first deploy copies it to the cluster; later edits on this computer do not arrive in the container, and what services write does not appear on this computer"
+	copiedOnce  = "%s is data, so only the first deploy copies it to the cluster; later edits on this computer do not arrive in the container by themselves, and what services write does not appear on this computer"
 	useNodePath = "To share files with a node's own programs, mount an absolute path outside the project."
 )
 
@@ -31,7 +31,7 @@ func (t *translator) warnOfDirectory(s *store) {
 		t.warn(s.at, useNodePath+t.copyCommands(s.path), copiedOnce, shown)
 	case s.isVolume: // a command for all of its files would replace newer ones
 		t.warn(s.at, "If no service writes to this directory, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster. "+
-			"Otherwise copy files with isonomia cp. "+useNodePath, copiedOnce, shown)
+			"Otherwise each deploy offers to copy the edited files that git tracks, and isonomia cp copies any file. "+useNodePath, copiedOnce, shown)
 	case empty:
 		t.warn(s.at, useNodePath, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
 	}

@@ -41,6 +41,8 @@ type inputs struct {
 	Unapplied []string `json:"unapplied,omitempty"`
 	// Warnings has the warningID of each warning about the files that the deploying person has seen.
 	Warnings []string `json:"warnings,omitempty"`
+	// Tracked has hashes of the files that were copied into the volumes of the project's directories.
+	Tracked *trackedFiles `json:"tracked,omitempty"`
 
 	usedSecrets map[string]bool // by the model, while it is stored
 }
@@ -147,6 +149,9 @@ func (m *Model) inputs() *inputs {
 	}
 	for _, path := range state.SortedKeys(m.paths) {
 		in.Paths[path] = storedPath{Kind: m.paths[path].kind, Content: m.storeValue(in, m.paths[path].content)}
+	}
+	if in.Tracked = cmp.Or(m.tracked, p.deployed.Tracked); in.Tracked != nil && in.Tracked.Revision == 0 {
+		in.Tracked = nil
 	}
 	in.Warnings = slices.Compact(slices.Sorted(slices.Values(m.warnings)))
 	if p.fromCluster { // some warnings need the checkout

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,10 +41,10 @@ var rules = []rule{
 	{inService, "depends_on healthcheck restart stop_signal stop_grace_period deploy scale", works, "", ""},
 	{inService, "ports expose networks links container_name hostname extra_hosts", works, "", ""},
 	{inService, "network_mode", works, "`bridge` works. With `host`, the exposed ports are published instead, with a warning. Other modes are refused.", ""},
-	{inService, "volumes volumes_from tmpfs secrets configs read_only", works, "A mount of Docker's socket is refused.", ""},
+	{inService, "volumes volumes_from tmpfs secrets configs read_only", works, "Docker's socket is not mounted, with a warning.", ""},
 	{inService, "cpus cpu_quota cpu_period mem_limit mem_reservation pids_limit shm_size ulimits", works, "", ""},
 	{inService, "cap_add cap_drop sysctls security_opt", works, "These settings apply inside the container's namespaces. The only `security_opt` that has an effect is `no-new-privileges`.", ""},
-	{inService, "labels label_file annotations", noEffect, "Isonomia does not read labels. To replace the labels for a reverse proxy, write ingress in x-isonomia.", ""},
+	{inService, "labels label_file annotations", noEffect, "Isonomia reads only the labels of Traefik's routers. To replace the labels for another reverse proxy, write ingress in x-isonomia.", ""},
 	{inService, "logging attach", noEffect, "Nodes keep and rotate the output of containers. Read it with isonomia logs --system PROJECT SERVICE.", ""},
 	{inService, "stdin_open", noEffect, "For a shell, use isonomia exec --system PROJECT SERVICE.", "false"},
 	{inService, "develop pull_refresh_after", noEffect, "To bring changed files or images to the cluster, deploy again.", ""},
@@ -57,7 +56,8 @@ var rules = []rule{
 	{inService, "privileged devices device_cgroup_rules gpus", refused, "A container has no privileges on its host machine. Try cap_add, or run the program as a process in an HCL model.", "false"},
 	{inService, "pid ipc uts cgroup userns_mode", refused, "Remove this key: each container always has its own namespaces.", "private shareable"},
 	{inService, "runtime isolation credential_spec", refused, "Remove this key: nodes run only Linux containers, with runc or crun.", "runc crun default"},
-	{inService, "use_api_socket provider models", refused, "This key needs Docker, which nodes do not use. Run what the key provides as an ordinary service.", "false"},
+	{inService, "use_api_socket", noEffect, noDockerHint, "false"},
+	{inService, "provider models", refused, "This key needs Docker, which nodes do not use. Run what the key provides as an ordinary service.", "false"},
 	{inService, "pre_start post_start pre_stop", refused, "Put the hook's command into the container's entry point, or into a service that must complete first.", ""},
 
 	{inService + "build.", "context dockerfile dockerfile_inline args target additional_contexts extra_hosts labels network no_cache pull secrets ssh tags", works, "", ""},
@@ -183,8 +183,7 @@ func (p *Project) reportKeys(found []finding) {
 		switch names, ok := deployed[f.at[0]]; {
 		case ok && !slices.Contains(names, f.at[1]):
 		case (key == "name" || key == "restart") && p.docs.written(f.at) == nil: // the loader has added it
-		case key == "labels" && f.at[0] == "services":
-			p.warn(f.at, cmp.Or(traefikHint(p.spec.Services[f.at[1]]), f.note), "%s has no effect here", key)
+		case key == "labels" && f.at[0] == "services" && readTraefikLabels(new(p.spec.Services[f.at[1]])).hasRouters(): // the translation tells of those
 		case f.verdict == refused:
 			p.fail(f.at, f.note, "%s is not supported", key)
 		default:

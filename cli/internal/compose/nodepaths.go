@@ -34,9 +34,6 @@ func isTimeZone(file string) bool { return file == "/etc/localtime" || file == "
 
 func (t *translator) nodeMount(s *service, m mount) {
 	switch source := path.Clean(filepath.ToSlash(m.Source)); {
-	case slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, path.Base(source)):
-		t.fail(m.at, "Remove the service, or put it into a profile. To replace a reverse proxy, use ingress in x-isonomia. To replace a dashboard, use isonomia ui.",
-			"service %s needs %s, but no Docker runs these services, so that socket is not available", s.Name, path.Base(source))
 	case isTimeZone(source) && isTimeZone(m.Target):
 		s.localTime = t.takesEffect(m.at, "%s is not mounted", source)
 	case isTimeZone(source):

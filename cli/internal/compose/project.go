@@ -51,6 +51,10 @@ type Project struct {
 	Imports bool
 	// SecondCopy gives all data second_copy, unless the file says otherwise.
 	SecondCopy bool
+	// IgnoresTraefik leaves Traefik's labels without effect, unless the file says otherwise.
+	IgnoresTraefik bool
+	// MayBeDeployed says that the cluster is too old to tell of the project's last deployment.
+	MayBeDeployed bool
 	// KeepsImages makes missing the default pull_policy, as in Docker. KeepsBuilds keeps deployed images instead of building them.
 	KeepsImages, KeepsBuilds bool
 	// Selection says which services the model takes from the files. The others stay as they are deployed.

@@ -36,6 +36,9 @@ type service struct {
 	replicas  bool // it has more than one instance
 	entries   []entry
 
+	traefik      traefikLabels
+	imageIsKnown bool
+
 	mounts            []mount // see mountsOf
 	nodeMounts, tmpfs []string
 	localTime         bool
@@ -45,7 +48,9 @@ type service struct {
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
 	s := &service{ServiceConfig: c, at: place{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
-	s.extension = t.extension(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners")
+	_, s.imageIsKnown = images[s.name]
+	s.traefik = readTraefikLabels(c)
+	s.extension = t.extension(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
 	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	if _, mapping := s.extension.values["database"].(map[string]any); mapping {
 		s.database = t.inner(s.extension, "database", "replicas", "strict")

@@ -46,12 +46,12 @@ func (t *translator) saysWritable(m mount) bool {
 }
 
 func (t *translator) dataFile(s *service, m mount) {
-	holder, prefix, subpath := m.Source, fileVolume, filepath.Base(m.Source)
+	holder, subpath := m.Source, filepath.Base(m.Source)
 	for _, dir := range t.writable { // the outermost comes first
 		if rel, inside := below(dir, m.Source); inside {
-			holder, prefix, subpath = dir, directoryVolume, rel
+			holder, subpath = dir, rel
 			break
 		}
 	}
-	t.volume(s, m, t.addStore(t.relative(holder), &store{at: m.at, name: t.storeName(prefix, holder), path: holder, isVolume: true}), subpath)
+	t.volume(s, m, t.addStore(t.relative(holder), &store{at: m.at, name: t.pathVolumeName(holder), path: holder, isVolume: true}), subpath)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
+	"github.com/isonomia-mesh/isonomia/internal/text/label"
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
@@ -55,7 +56,9 @@ func (t *translator) mountsOf(s *service) []mount {
 		if m.Type == types.VolumeTypeBind {
 			m.Source = t.project.asInCheckout(m.Source, t.writtenSource(m))
 		}
-		s.mounts = append(s.mounts, m)
+		if !t.leavesOutEngineSocket(s, m) {
+			s.mounts = append(s.mounts, m)
+		}
 	}
 	for _, from := range s.VolumesFrom {
 		name, mode, _ := strings.Cut(from, ":")
@@ -174,7 +177,7 @@ func (t *translator) namedVolume(name string) *store {
 		t.fail(at.in("external"), "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "this project is still translated as under the earlier release, in which external is not supported")
 	}
 	own := t.extension(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
-	return t.addStore("the volume "+name, &store{at: at, name: modelName(namedVolume + name), isVolume: true, policy: []settings{own},
+	return t.addStore("the volume "+name, &store{at: at, name: t.volumeNames[label.Volume(name)], isVolume: true, policy: []settings{own},
 		data: Data{Docker: given.Name, External: bool(given.External)}})
 }
 
@@ -237,7 +240,7 @@ func (t *translator) projectMount(s *service, m mount) {
 	}
 	for _, dir := range t.writable { // the outermost comes first
 		if subpath, inside := below(dir, m.Source); inside {
-			t.volume(s, m, t.addStore(t.relative(dir), &store{at: m.at, name: t.storeName(directoryVolume, dir), path: dir, isVolume: true}), subpath)
+			t.volume(s, m, t.addStore(t.relative(dir), &store{at: m.at, name: t.pathVolumeName(dir), path: dir, isVolume: true}), subpath)
 			return
 		}
 		if _, inside := below(m.Source, dir); inside {

@@ -46,12 +46,18 @@ type Model struct {
 	project *Project
 	origins []place // of each line
 
+	usesLabels bool // Traefik's labels have added to the ingress
+	isParsed   bool // the model of the whole project is valid
+
+	directories map[string]*directory // the writable ones of the project, by the service of their volume
+
 	// These are for Stored.
 	paths       map[string]seenPath
 	builtTags   map[string]string
 	secretNames map[password]string
 	unapplied   []string
 	warnings    []string
+	tracked     *trackedFiles // nil unless FindEdits was called
 }
 
 // translator writes one Model.
@@ -66,22 +72,37 @@ type translator struct {
 	writable  []string            // the project's directories that a service may write to, sorted
 	hosts     map[string]string   // the owners of names in the model and of aliases
 	defaults  settings            // of x-isonomia
+
+	labelsError string            // why Traefik's labels gave an invalid model at the first try
+	volumeNames map[string]string // by the volume's label
 }
 
 // Translate makes the model. images has what is known of the services' images, by their names in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
+	m := p.translate(images, "")
+	if !m.usesLabels || m.isParsed {
+		return m
+	}
+	// Docker runs a project whose labels Traefik refuses, so a mistake in the labels only keeps them from being applied.
+	if without := p.translate(images, m.firstError()); without.isParsed {
+		return without
+	}
+	return m
+}
+
+func (p *Project) translate(images map[string]image.Config, labelsError string) *Model {
 	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]seenPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
 	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.advice)}, variables: p.variables,
-		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}}
+		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}, labelsError: labelsError}
 	if p.spec != nil {
 		t.write(images)
 	}
 	if !t.diagnostics.HasErrors() {
 		t.parse()
 	}
-	if !t.diagnostics.HasErrors() {
+	if m.isParsed = !t.diagnostics.HasErrors(); m.isParsed {
 		t.checkMirror()
 	}
 	if !t.diagnostics.HasErrors() {
@@ -102,22 +123,27 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 
 func (t *translator) write(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.extension(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners")
+	t.defaults = t.extension(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
 	}
 	t.backups(t.defaults) // checks its keys, even if there is no state
 	t.findWritable()
+	t.nameVolumes()
 	for _, s := range t.services { // first, because one may need a port of another
 		if !s.isJob {
 			t.readEntries(s)
 		}
 	}
+	t.readTraefikRoutes()
 	if !t.project.FirstTranslation {
 		t.line(nil, api.TranslationMark)
 	}
 	if t.project.SecondCopy {
 		t.line(nil, api.SecondCopyMark)
+	}
+	if !t.project.IgnoresTraefik {
+		t.line(nil, traefikMark)
 	}
 	t.set(place{"name"}, "system", modelName(t.plain(place{"name"}, spec.Name)))
 	for _, s := range t.services {
@@ -127,6 +153,7 @@ func (t *translator) write(images map[string]image.Config) {
 		t.store(t.stores[name])
 	}
 	t.ingresses()
+	t.findDirectories()
 }
 
 // takesEffect reports whether the model gets something that the first translation left out. If not, it warns.

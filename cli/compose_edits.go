@@ -1,0 +1,210 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/internal/filecopy"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+// Edits of a mounted directory are copied once the plan is approved, and the deployment restarts the services that see them. So a
+// new image starts with its new configuration. Only a service that is not deployed yet gets them after the deployment.
+
+// editedFiles is the part of a JSON answer about the edits of mounted directories.
+type editedFiles struct {
+	Copied  []string `json:"copied_edits,omitempty"`
+	Pending []string `json:"pending_edits,omitempty"`
+}
+
+// editState is what an operation knows of the edits of mounted directories.
+type editState struct {
+	editedFiles
+	accepted []compose.Edit // and not copied yet
+}
+
+// offerEdits lists the edits, and asks whether to copy them. The imports must have been chosen.
+func (op *operation) offerEdits(ctx context.Context) error {
+	op.edits = editState{}
+	m := op.compose.model
+	if m == nil || !m.HasDirectories() || op.req.Project == nil || op.options.pull == "" { // the command has no flags for edits
+		return nil
+	}
+	edits, err := op.findEdits(ctx)
+	if err != nil {
+		return err
+	}
+	if op.options.forgetEdits {
+		m.Settle(edits)
+		edits = nil
+	}
+	op.storeProject()
+	if len(edits) == 0 {
+		return nil
+	}
+	op.edits.Pending = shownEdits(edits)
+	op.sayf("These files changed since they were last copied to the cluster:\n%s", listEdits(edits))
+	if accepted, err := op.acceptsEdits(ctx, edits); !accepted {
+		op.sayf("The services keep their present files. To copy these files, add --copy-edits. To stop listing them, add --forget-edits.")
+		return err
+	}
+	op.edits.accepted = edits
+	mounted := slices.DeleteFunc(slices.Clone(edits), isUnmounted)
+	op.req.Recreate = slices.Compact(slices.Sorted(slices.Values(append(op.req.Recreate, usersOf(mounted)...))))
+	op.sayf("The deployment copies these files, and restarts %s. It overwrites what a service has written to them, and a rollback does not undo that.", strings.Join(usersOf(edits), ", "))
+	return nil
+}
+
+func (op *operation) findEdits(ctx context.Context) ([]compose.Edit, error) {
+	var has api.Volumes
+	var undone *api.Project
+	if op.project.last != nil {
+		var err error
+		if has, err = op.client.Volumes(ctx, op.req.System); err != nil {
+			return nil, err
+		}
+		if undone, err = op.undoneProject(ctx); err != nil {
+			return nil, err
+		}
+	}
+	keepsData := func(volume string) bool {
+		standing := plan.Standing(has.Standings[volume])
+		return op.req.Imports[volume] == "" && standing != plan.VolumeNew
+	}
+	edits, hints := op.compose.model.FindEdits(ctx, keepsData, undone)
+	for _, hint := range hints {
+		op.note(hint)
+	}
+	return edits, ctx.Err()
+}
+
+// undoneProject returns the project of the newest deployment if that was rolled back, and otherwise nil.
+func (op *operation) undoneProject(ctx context.Context) (*api.Project, error) {
+	history, err := op.client.History(ctx, op.req.System, true)
+	if err != nil {
+		return nil, err
+	}
+	var newest uint64
+	for _, entry := range history {
+		if entry.Kind == deployKind {
+			newest = max(newest, entry.Generation)
+		}
+	}
+	if newest == 0 || newest == op.project.last.Generation {
+		return nil, nil
+	}
+	outline, err := op.client.ProjectOutline(ctx, api.ProjectRequest{System: op.req.System, Generation: newest})
+	if api.CodeOf(err) == api.CodeNotFound { // a node of an earlier release
+		return nil, nil
+	}
+	return outline.Project, err
+}
+
+// acceptsEdits needs the flag or a person. --yes is not enough, because scripts have it that must not overwrite data.
+func (op *operation) acceptsEdits(ctx context.Context, edits []compose.Edit) (bool, error) {
+	if op.options.copyEdits || op.yes || op.dryRun || op.cannotAsk() {
+		return op.options.copyEdits, nil
+	}
+	err := op.confirm(ctx, fmt.Sprintf("Copy them over the files of %s, and restart?", strings.Join(usersOf(edits), ", ")))
+	return err == nil, ctx.Err()
+}
+
+func isUnmounted(e compose.Edit) bool { return !e.IsMounted }
+
+func shownEdits(edits []compose.Edit) (names []string) {
+	for _, e := range edits {
+		names = append(names, e.Shown)
+	}
+	return names
+}
+
+func listEdits(edits []compose.Edit) string {
+	const most = 30
+	var lines []string
+	for _, e := range edits[:min(len(edits), most)] {
+		lines = append(lines, "  "+oneLine(e.Shown))
+	}
+	if len(edits) > most {
+		lines = append(lines, fmt.Sprintf("  and %d more, which --json lists", len(edits)-most))
+	}
+	return strings.Join(lines, "\n")
+}
+
+func usersOf(edits []compose.Edit) (services []string) {
+	for _, e := range edits {
+		services = append(services, e.Users...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(services)))
+}
+
+// copyEdits copies the accepted edits but for those that must wait, and puts the record of that into a change.
+func (op *operation) copyEdits(ctx context.Context, ch *client.Change, waits func(compose.Edit) bool) error {
+	rest := slices.DeleteFunc(slices.Clone(op.edits.accepted), waits)
+	for len(rest) > 0 {
+		first := rest[0]
+		isAlongside := func(e compose.Edit) bool { return e.Service == first.Service && e.Target == first.Target }
+		group := slices.DeleteFunc(slices.Clone(rest), func(e compose.Edit) bool { return !isAlongside(e) })
+		req := api.CopyRequest{System: op.req.System, Service: first.Service, Path: first.Target, Top: filecopy.Contents, Upload: true, EvenIfStopped: true}
+		err := piped(func(w io.Writer) error { return compose.PackEdits(w, group) },
+			func(r io.Reader) error { return op.client.Copy(ctx, req, r, io.Discard, op.note) })
+		if err != nil {
+			return fmt.Errorf("copy the edited files to %s (some may have arrived, and all are offered again): %w", first.Service, err)
+		}
+		op.sayf("Copied %s to %s:%s.", count(len(group), "file"), first.Service, oneLine(first.Target))
+		op.noteCopied(group)
+		ch.Request.Project, ch.UpdatesProject = op.req.Project, true
+		rest = slices.DeleteFunc(rest, isAlongside)
+	}
+	return nil
+}
+
+func (op *operation) noteCopied(edits []compose.Edit) {
+	names := shownEdits(edits)
+	op.edits.Copied = append(op.edits.Copied, names...)
+	op.edits.Pending = slices.DeleteFunc(op.edits.Pending, func(name string) bool { return slices.Contains(names, name) })
+	op.edits.accepted = slices.DeleteFunc(op.edits.accepted, func(e compose.Edit) bool { return slices.Contains(names, e.Shown) })
+	op.compose.model.Settle(edits)
+	op.storeProject()
+}
+
+// copyRemainingEdits copies what could not be copied before a deployment, and restarts the services with a second one.
+func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deployment) error {
+	if len(op.edits.accepted) == 0 {
+		return nil
+	}
+	ch, users := op.change(ctx), usersOf(op.edits.accepted)
+	if err := op.copyEdits(ctx, ch, func(compose.Edit) bool { return false }); err != nil {
+		return err
+	}
+	ch.Request.Recreate, ch.Request.Imports, ch.Request.KeepRunning = users, nil, false
+	ch.Approve = func(plan api.Plan) error {
+		if plan.Base == d.Generation {
+			return nil
+		}
+		return &api.Error{Code: api.CodeConflict, Message: "the edited files were copied, but the system has changed meanwhile, so no service was restarted", Hint: "Run this command again."}
+	}
+	again, err := op.flows(op.client, op.saying()).Submit(ctx, ch)
+	if err != nil {
+		return err
+	}
+	defer again.Close()
+	if d.DeployReply = again.DeployReply; again.Finished {
+		return nil
+	}
+	op.sayf("Restarting %s as generation %d.", strings.Join(users, ", "), again.Generation)
+	_, err = op.watch(ctx, op.client, again, op.timeout)
+	return err
+}
+
+// warnOfUncopiedEdits tells of accepted edits that the command has ended without.
+func (op *operation) warnOfUncopiedEdits() {
+	if len(op.edits.accepted) > 0 && op.accepted {
+		op.note("the edited files were not copied, because the deployment had to finish first. Run this command again once it has")
+	}
+}

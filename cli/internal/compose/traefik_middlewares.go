@@ -1,0 +1,167 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Settings of an ingress.
+const (
+	keyAllow          = "allow"
+	keyForwardAuth    = "forward_auth"
+	keyHeaders        = "headers"
+	keyRequestHeaders = "request_headers"
+)
+
+// readMiddleware adds a middleware to the settings of a router. Whatever is not understood may be a login, and refuses the router.
+func (t *translator) readMiddleware(r *router, name string) {
+	all, _, _ := t.definition(name, func(l traefikLabels) map[string]options { return l.middlewares })
+	if all == nil {
+		r.refuse("the labels of this project do not define its middleware %s, which may be a login", name)
+		return
+	}
+	kind, _, _ := strings.Cut(state.SortedKeys(all)[0], ".")
+	o := options{}
+	for key, value := range all {
+		o[strings.TrimPrefix(key, kind+".")] = value
+	}
+	understood := false
+	switch kind {
+	case "redirectscheme":
+		understood = o.unknown("scheme", "permanent", "port") == "" && o["scheme"] == "https" && cmp.Or(o["port"], "443") == "443"
+		r.redirects = r.redirects || understood
+	case "stripprefix":
+		understood = o.unknown("prefixes", "forceslash") == "" && r.stripped == nil
+		r.stripped = o.list("prefixes")
+	case "compress":
+		understood = o.unknown(kind, "excludedcontenttypes", "includedcontenttypes", "minresponsebodybytes", "encodings", "defaultencoding") == ""
+		r.values["compress"] = o[kind] != "false"
+	case "ipallowlist", "ipwhitelist":
+		understood = r.readAllowList(o)
+	case "headers":
+		understood = r.readHeaders(o)
+	case "buffering":
+		understood = r.readBuffering(o)
+	case "forwardauth":
+		understood = t.readForwardAuth(r, o)
+	case "basicauth", "digestauth":
+		r.refuse("its middleware %s has only the hashes of passwords, and basic_auth of an ingress needs the passwords", name)
+	}
+	if !understood {
+		r.refuse("an ingress cannot do what its middleware %s (%s) does", name, kind)
+	}
+}
+
+func (r *router) readAllowList(o options) (understood bool) {
+	ranges := o.list("sourcerange")
+	for _, text := range ranges {
+		_, notNetwork := netip.ParsePrefix(text)
+		if _, notAddress := netip.ParseAddr(text); notNetwork != nil && notAddress != nil {
+			return false
+		}
+	}
+	isFirst := r.values[keyAllow] == nil
+	r.values[keyAllow] = ranges
+	return isFirst && len(ranges) > 0 && o.unknown("sourcerange", "rejectstatuscode") == ""
+}
+
+func (r *router) readBuffering(o options) (understood bool) {
+	limit, err := strconv.ParseUint(cmp.Or(o["maxrequestbodybytes"], "0"), 10, 48)
+	if limit > 0 {
+		r.values["max_body"] = expression(strconv.Quote(strconv.FormatUint(limit, 10))) // the model wants a string
+	}
+	return err == nil && o.unknown("maxrequestbodybytes", "memrequestbodybytes", "memresponsebodybytes") == ""
+}
+
+// readForwardAuth understands a login server of this project. That server must see the request as the client sent it.
+func (t *translator) readForwardAuth(r *router, o options) (understood bool) {
+	address, err := url.Parse(o["address"])
+	if err != nil || address.Scheme != "http" || address.User != nil || address.RawQuery != "" {
+		return false
+	}
+	server, port := t.byName[address.Hostname()], cmp.Or(address.Port(), "80")
+	if server == nil || server.isJob || r.values[keyForwardAuth] != nil || r.stripped != nil || r.values[keyRequestHeaders] != nil {
+		return false
+	}
+	r.values[keyForwardAuth] = server.Name + ":" + port + cmp.Or(address.EscapedPath(), "/")
+	if names := o.list("authresponseheaders"); len(names) > 0 {
+		r.values["forward_auth_headers"] = names
+	}
+	return o.unknown("address", "trustforwardheader", "authresponseheaders", "maxresponsebodysize") == ""
+}
+
+// Options of the middleware headers that set one header of a response: to a fixed value if they are true, or to their own value.
+var (
+	fixedHeaders = map[string][2]string{
+		"framedeny":          {"x-frame-options", "DENY"},
+		"contenttypenosniff": {"x-content-type-options", "nosniff"},
+		"browserxssfilter":   {"x-xss-protection", "1; mode=block"},
+	}
+	valueHeaders = map[string]string{
+		"customframeoptionsvalue":         "x-frame-options",
+		"custombrowserxssvalue":           "x-xss-protection",
+		"contentsecuritypolicy":           "content-security-policy",
+		"contentsecuritypolicyreportonly": "content-security-policy-report-only",
+		"referrerpolicy":                  "referrer-policy",
+		"permissionspolicy":               "permissions-policy",
+		"featurepolicy":                   "feature-policy",
+	}
+)
+
+func (r *router) readHeaders(o options) (understood bool) {
+	known := []string{"customrequestheaders.", "customresponseheaders.", "stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader", "sslredirect", "sslproxyheaders."}
+	for option, header := range fixedHeaders {
+		if known = append(known, option); o.isTrue(option) {
+			r.setHeader(keyHeaders, header[0], header[1])
+		}
+	}
+	for option, header := range valueHeaders {
+		if known = append(known, option); o[option] != "" {
+			r.setHeader(keyHeaders, header, o[option])
+		}
+	}
+	if value := strictTransportSecurity(o); value != "" {
+		r.setHeader(keyHeaders, "strict-transport-security", value)
+	}
+	for option, value := range o {
+		if name, ok := strings.CutPrefix(option, "customrequestheaders."); ok {
+			r.setHeader(keyRequestHeaders, name, value)
+		} else if name, ok := strings.CutPrefix(option, "customresponseheaders."); ok {
+			r.setHeader(keyHeaders, name, value)
+		}
+	}
+	r.redirects = r.redirects || o.isTrue("sslredirect")
+	return o.unknown(known...) == ""
+}
+
+func strictTransportSecurity(o options) string {
+	if cmp.Or(o["stsseconds"], "0") == "0" {
+		return ""
+	}
+	value := "max-age=" + o["stsseconds"]
+	if o.isTrue("stsincludesubdomains") {
+		value += "; includeSubDomains"
+	}
+	if o.isTrue("stspreload") {
+		value += "; preload"
+	}
+	return value
+}
+
+func (r *router) setHeader(setting, name, value string) {
+	if name == "connection" || name == "upgrade" { // meant for WebSockets, which an ingress passes on by itself
+		return
+	}
+	headers := map[string]any{name: value}
+	if earlier, ok := r.values[setting].(map[string]any); ok {
+		maps.Copy(earlier, headers)
+		return
+	}
+	r.values[setting] = headers
+}
