@@ -79,7 +79,9 @@ func (op *operation) findEdits(ctx context.Context) ([]compose.Edit, error) {
 	}
 	edits, hints := op.compose.model.FindEdits(ctx, keepsData, undone)
 	for _, hint := range hints {
-		op.note(hint)
+		if op.note(hint); op.json {
+			op.notes = append(op.notes, hint)
+		}
 	}
 	return edits, ctx.Err()
 }

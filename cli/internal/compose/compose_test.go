@@ -78,7 +78,8 @@ func TestTranslation(t *testing.T) {
 			[]string{`copies = 3 every = "1h" keep = 3`, `to = 80 expose = "cluster"`, `path "/api" { service = "api" port = "p81"`, `service = "web" port = "p80"`, `value = ["n1"]`, "!hush"}},
 		"dns": {web + "    x-isonomia: {ingress: {host: a.test, port: 80, floating_addresses: [10.0.0.50], dns: {provider: cloudflare, token: hush, ttl: 2m}}}", nil,
 			[]string{`floating_addresses = ["10.0.0.50"]`, `dns { provider = "cloudflare" ttl = "2m" token = secret.dns-token }`, "!hush"}},
-		"build": {web + "    build: .\n  worker: {image: 'web:latest'}", files{"Dockerfile": ""}, []string{`"worker" { type = "image" image = "./web.image.tar"`}},
+		"a host name that is no alias": {web + "    hostname: mail.", nil, []string{`hostname = "mail."`}},
+		"build":                        {web + "    build: .\n  worker: {image: 'web:latest'}", files{"Dockerfile": ""}, []string{`"worker" { type = "image" image = "./web.image.tar"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -157,6 +158,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 	for yaml, want := range map[string]string{
 		web + "    privileged: true":                              "compose.yaml:4 error privileged",
 		web + "    use_api_socket: true":                          "compose.yaml:4 warning No Docker",
+		web + "    volumes: ['./none:/c:ro']":                     "compose.yaml:4 warning empty directory",
 		"name: магазин\n" + web:                                   `compose.yaml:1 warning called "my_shop"`,
 		web + "    labels: [a=b]":                                 "compose.yaml:4 warning labels has no effect",
 		web + "    port: [80]":                                    `compose.yaml:4 error "ports"?`,
@@ -168,7 +170,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 		web + "    volumes:\n    - vol:/v":                        "compose.yaml:5 error Add the missing declaration",
 		web + "    volumes:\n    - /a\n    - /run/docker.sock:/s": "compose.yaml:6 warning No Docker",
 		web + "    volumes: ['./conf:/c']":                        "compose.yaml:4 warning do not arrive",
-		web + "    volumes: ['./none:/c:ro']":                     "compose.yaml:4 error does not exist",
+		web + "    volumes: ['./none.conf:/c:ro']":                "compose.yaml:4 error does not exist",
 		web + "    sysctls:\n      vm.swappiness: 1":              "compose.yaml:5 error cannot set",
 		web + "    user: $PASSWORD":                               "compose.yaml:4 error PASSWORD looks like",
 		web + "    user: $NOBODY":                                 "compose.yaml:4 warning NOBODY is not set",

@@ -7,6 +7,8 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -35,6 +37,21 @@ func (t *translator) warnOfDirectory(s *store) {
 	case empty:
 		t.warn(s.at, useNodePath, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
 	}
+}
+
+// fileName matches what is usually the name of a file, such as nginx.conf or Caddyfile, but not conf.d.
+var fileName = pattern(`(?i)(\.\w{2,}|file)$`)
+
+// meansEmptyDirectory reports whether a read-only mount of a missing path should get an empty directory, as under Docker. A missing
+// file is an error, and so is a path whose files the deployed service may have.
+func (t *translator) meansEmptyDirectory(s *service, m mount) bool {
+	p := t.project
+	if p.fromCluster { // only a checkout can tell that a path is missing
+		return t.kindOf(m.Source) == missingPath && strings.Contains(p.deployed.Model, strconv.Quote(tmpfs(m)))
+	}
+	mayLoseFiles := p.MayBeDeployed || p.deployed.mountsAt(s.name, m.Target)
+	isLikeFile := fileName().MatchString(m.Source) || fileName().MatchString(m.Target)
+	return t.kindOf(m.Source) == missingPath && p.isMissing(m.Source) && !mayLoseFiles && !isLikeFile
 }
 
 // hasNoFiles reports whether a directory is missing, or has only directories and what keeps them in a repository.

@@ -104,7 +104,7 @@ var rules = []rule{
 	{"volumes.*.", "name external", works, "These keys name the Docker volume from which existing data [is imported](../reference/COMPOSE.md#moving-in). In Isonomia, a volume belongs to one system, and is called volume-KEY.", ""},
 	{"volumes.*.external.", "name", works, "", ""},
 	{"volumes.*.", "labels", noEffect, "Isonomia does not read labels.", ""},
-	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume is a bind mount of the path in `device`. Other options are refused.", ""},
+	{"volumes.*.", "driver_opts", works, "With `o: bind`, the volume is a bind mount of the path in `device`. A tmpfs works if only one service mounts it. For NFS and CIFS, the error says how to mount the share on the nodes.", ""},
 	{"volumes.*.", "driver", refused, "Remove driver, and copy the existing data in with --import. Or mount a path of the node instead of the volume.", "local"},
 	{"networks.*.", "name external", works, "Projects that name the same network [share it](../guides/NETWORK.md#networks-between-systems). The network need not be created first.", ""},
 	{"networks.*.external.", "name", works, "", ""},

@@ -58,7 +58,7 @@ func (t *translator) isInternal(s *service) bool {
 	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.takesEffect(place{"networks", keys[0], "internal"}, "internal has no effect")
 }
 
-var hostName = pattern(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.|$))+$`)
+var hostName = pattern(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
 
 func (t *translator) aliases(s *service) (aliases []string) {
 	add := func(at place, name string) { // without a place, nobody asked for it

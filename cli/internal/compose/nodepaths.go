@@ -14,13 +14,12 @@ import (
 // throughDriver returns the bind mount that a volume's driver_opts describe; m if it has none.
 func (t *translator) throughDriver(m mount) mount {
 	given, at := t.project.spec.Volumes[m.Source].DriverOpts, place{"volumes", m.Source, "driver_opts"}
-	if m.Type != types.VolumeTypeVolume || len(given) == 0 {
+	if m.Type != types.VolumeTypeVolume || hasNoOptions(given) {
 		return m
 	}
 	options, device := strings.Split(strings.ReplaceAll(given["o"], " ", ""), ","), t.plain(at, given["device"])
 	if binds := slices.Contains(options, "bind") || slices.Contains(options, "rbind"); !binds || device == "" {
-		t.fail(at, "Mount that file system on every node yourself, use its path as a bind mount, and list the path under shared_paths in x-isonomia.", "driver_opts can only bind a path of the node, with the options o: bind and device")
-		return m
+		return t.throughFileSystem(m, given)
 	}
 	if m.device = t.docs.text(t.docs.written(at.in("device"))); !path.IsAbs(device) && !filepath.IsAbs(device) {
 		device = filepath.Join(t.project.Dir, device)

@@ -40,6 +40,8 @@ type mount struct {
 	types.ServiceVolumeConfig
 	at     place
 	device string // as written, if it is a volume that driver_opts bind to a path
+
+	tmpfsOptions []string // if it is a volume that driver_opts make a tmpfs
 }
 
 // mountsOf returns a service's mounts, with those of volumes_from. The loader has refused cycles.
@@ -157,7 +159,7 @@ func (t *translator) mounts(s *service) {
 }
 
 func tmpfs(m mount) string {
-	var options []string
+	options := slices.Clone(m.tmpfsOptions)
 	if m.Tmpfs != nil && m.Tmpfs.Size > 0 {
 		options = append(options, fmt.Sprintf("size=%d", m.Tmpfs.Size))
 	}
@@ -246,6 +248,11 @@ func (t *translator) projectMount(s *service, m mount) {
 		if _, inside := below(m.Source, dir); inside {
 			t.warn(m.at, "To see what services write, also mount the directory that they write to in this service.", "the read-only mount %s does not show what services write to %s", shown, t.relative(dir))
 		}
+	}
+	if t.meansEmptyDirectory(s, m) {
+		t.warn(m.at, "If the service needs files there, create the directory or correct the path.", "%s does not exist, and is mounted as an empty directory", shown)
+		s.tmpfs = append(s.tmpfs, tmpfs(m))
+		return
 	}
 	t.files(m.at, m.Source, m.Target)
 }

@@ -57,7 +57,7 @@ func (t *translator) readTraefikRoutes() {
 			}
 		}
 		if r.problem != "" && !r.isForHTTPOfOthers(routers) {
-			t.warnOfRouter(r, r.problem)
+			t.warnOfRouter(r, "", r.problem)
 		}
 	}
 	for _, host := range state.SortedKeys(hosts) {
@@ -141,9 +141,9 @@ func setsMiddlewareOfEntryPoint(c *types.ServiceConfig) bool {
 	return slices.ContainsFunc(slices.Concat(c.Command, c.Entrypoint, state.SortedKeys(c.Environment)), entryPointMiddleware().MatchString)
 }
 
-func (t *translator) warnOfRouter(r *router, why string) {
+func (t *translator) warnOfRouter(r *router, where, why string) {
 	t.warn(r.at, fmt.Sprintf("To publish the route, give %s an ingress in %s, with basic_auth, forward_auth or allow if the route needs protection.", r.owner.Name, extensionKey),
-		"Traefik's router %s is not published: %s", r.name, why)
+		"Traefik's router %s is not published%s: %s", r.name, where, why)
 }
 
 // publishHost adds the entries of one host.
@@ -163,7 +163,7 @@ func (t *translator) publishHost(host string, routers []*router) {
 	}
 	chosen := chooseRoutes(host, all)
 	for _, r := range chosen.withheld {
-		t.warnOfRouter(r.router, r.withheld)
+		t.warnOfRouter(r.router, " at "+r.String(), r.withheld)
 	}
 	for _, r := range chosen.published {
 		e := entry{settings: settings{r.at, chosen.settingsOf(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.prefix()}
