@@ -79,6 +79,7 @@ func TestTranslation(t *testing.T) {
 		"dns": {web + "    x-isonomia: {ingress: {host: a.test, port: 80, floating_addresses: [10.0.0.50], dns: {provider: cloudflare, token: hush, ttl: 2m}}}", nil,
 			[]string{`floating_addresses = ["10.0.0.50"]`, `dns { provider = "cloudflare" ttl = "2m" token = secret.dns-token }`, "!hush"}},
 		"a host name that is no alias": {web + "    hostname: mail.", nil, []string{`hostname = "mail."`}},
+		"a missing directory":          {web + "    volumes: ['./music:/music:ro']", nil, []string{`tmpfs = ["/music:ro"]`}},
 		"build":                        {web + "    build: .\n  worker: {image: 'web:latest'}", files{"Dockerfile": ""}, []string{`"worker" { type = "image" image = "./web.image.tar"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
