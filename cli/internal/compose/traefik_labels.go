@@ -44,7 +44,10 @@ type traefikLabels struct {
 	routers, services, middlewares map[string]options // for HTTP, by name
 	hasOtherRouters                bool               // for TCP or UDP
 	firstKeys                      map[string]string  // a label of each router as it is written, for the position of messages
+	misspelled                     string             // a label for which Traefik ignores the whole container
 }
+
+var httpLabel = pattern(`(?i)^traefik\.http\.(routers|services|middlewares|serverstransports)\.[^.]+\..`)
 
 func (l traefikLabels) hasRouters() bool { return len(l.routers) > 0 || l.hasOtherRouters }
 
@@ -59,6 +62,9 @@ func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
 		key, value := strings.TrimSpace(written), strings.TrimSpace(all[written])
 		if enabled, _ := strconv.ParseBool(value); strings.EqualFold(key, "traefik.enable") && !enabled {
 			return traefikLabels{}
+		}
+		if strings.HasPrefix(strings.ToLower(key), "traefik.http.") && !httpLabel().MatchString(key) {
+			l.misspelled = written
 		}
 		parts := strings.SplitN(key, ".", 5)
 		if len(parts) < 5 {
@@ -129,6 +135,9 @@ func (t *translator) readRouter(s *service, name string) *router {
 	}
 	if name := o["tls.options"]; name != "" && name != "default" {
 		r.refuse("its TLS options %s are defined elsewhere, and may ask for client certificates", name)
+	}
+	if s.traefik.misspelled != "" {
+		r.refuse("Traefik has no label %s, which may be meant to protect it", s.traefik.misspelled)
 	}
 	if len(s.LabelFiles) > 0 {
 		r.refuse("label_file is not read, and may add a middleware")

@@ -75,10 +75,14 @@ func chooseRoutes(host string, all []route) hostRoutes {
 
 var privateHost = pattern(`^[^.]+$|\.(localhost|local|lan|home|internal|test|home\.arpa)$`)
 
+func isAddress(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
 func tlsFor(host string, all []route) string {
-	_, notAddress := netip.ParseAddr(host)
 	switch {
-	case notAddress == nil || !slices.ContainsFunc(all, func(r route) bool { return r.secure && r.host == host || r.redirects }):
+	case isAddress(host) || !slices.ContainsFunc(all, func(r route) bool { return r.secure && r.host == host || r.redirects }):
 		return "off"
 	case privateHost().MatchString(host) && !slices.ContainsFunc(all, func(r route) bool { return r.hasResolver }):
 		return "local"
@@ -111,6 +115,9 @@ func (h *hostRoutes) withoutHTTPRoutes(host string, all []route) (rest []route) 
 
 // obstacle returns why a route that an ingress can express must not be published; "" if it may be.
 func obstacle(r route, all []route) string {
+	if r.secure && isAddress(r.host) {
+		return "HTTPS needs a DNS name"
+	}
 	for _, other := range all {
 		isWider, isNarrower := other.hasPathsOf(r.match), r.hasPathsOf(other.match)
 		switch {

@@ -84,6 +84,8 @@ func TestTraefiksLabelsBecomeTheIngress(t *testing.T) {
 		"another's service": {one(rootRule, "R.a.service=x") + labelled("api", "S.x.loadbalancer.server.port=7"), "off a.org/>api:p7", ""},
 
 		"a foreign middleware":  {one(rootRule, "R.a.middlewares=auth@file"), "", "auth@file, which may be a login"},
+		"a misspelled label":    {one(rootRule, "traefik.http.router.a.middlewares=auth@file"), "", "no label traefik.http.router.a"},
+		"HTTPS at an address":   {one("R.a.rule=Host('192.0.2.1')", "R.a.tls=true"), "", "DNS name"},
 		"a chain":               {one(rootRule, "R.a.middlewares=c", "M.c.chain.middlewares=lan", onlyLAN), "", "(chain)"},
 		"hashed passwords":      {one(rootRule, "R.a.middlewares=c", "M.c.basicauth.users=me:$$apr1$$x$$y"), "", "basic_auth"},
 		"an unknown option":     {one(rootRule, "R.a.middlewares=lan", onlyLAN, "M.lan.ipallowlist.ipstrategy.depth=2"), "", "(ipallowlist)"},
