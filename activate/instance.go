@@ -61,6 +61,8 @@ type Instance struct {
 	StateDir string            // persistent files; absolute
 	RunDir   string            // sockets and temporary files; absolute, recreated at every start
 	LogDir   string            // its output; absolute
+	// LayerDir keeps a container's writable layer from one start to the next; "": the start gets a fresh layer in RunDir.
+	LayerDir string `json:"-"`
 
 	// Schema says how the migrations of a database's package are read.
 	Schema state.Schema `json:"-"`

@@ -96,6 +96,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	if c.compose.load == nil {
 		c.compose.project = compose.Load(ctx, opts)
 		c.compose.project.SecondCopy = true // as for a new project
+		c.compose.project.WritableFiles = true
 	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
 		return nil, err
 	}

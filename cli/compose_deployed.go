@@ -60,6 +60,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	isNew := has.TraefikLabels && opts.Deployed == nil
 	project.IgnoresTraefik = !isNew && !op.compose.retranslate && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
 	project.MayBeDeployed = !has.KeepsProjects
+	project.WritableFiles = has.WritableFiles
 	op.options.configure(project, op.rebuild)
 	return project, nil
 }

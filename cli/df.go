@@ -20,7 +20,8 @@ func newDFCommand(c *console) *cobra.Command {
 		Short: "Show what uses the disk space on each node",
 		Long: "Show the disk usage of the file system that contains each node's data directory. The command examines every file, so it may\n" +
 			"take a while.\n\n" +
-			"DATA is the volumes and databases of services. STORE is snapshots, images and packages. TEMP is temporary files of database\n" +
+			"DATA is the volumes and databases of services, and the files that containers have written outside their volumes.\n" +
+			"STORE is snapshots, images and packages. TEMP is temporary files of database\n" +
 			"dumps, builds and test restores. OTHER is everything else on that file system. RESERVE is the space that snapshots leave\n" +
 			"free for the services.",
 		Example:           "  isonomia df\n  isonomia df n2 --json",

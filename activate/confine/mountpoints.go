@@ -12,9 +12,11 @@ import (
 // An image chooses where its links lead. But whoever sets up its root directory, be that a container runtime or this package,
 // takes /dev, /proc and /sys for the file systems that were mounted there. runc 1.1 even writes to /dev by its path on the node.
 
+var kernelDirs = []string{"dev", "proc", "sys"}
+
 // coverKernelDirs makes /dev, /proc and /sys directories, whatever the image has under these names. Docker does the same.
 func (r Root) coverKernelDirs() error {
-	for _, name := range []string{"dev", "proc", "sys"} {
+	for _, name := range kernelDirs {
 		dir := filepath.Join(r.Work, "upper", name)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
 			continue
@@ -34,7 +36,7 @@ func (r Root) coverKernelDirs() error {
 func CheckMountPoint(at, resolved string) error {
 	isKernels := resolved == "/dev" || strings.HasPrefix(resolved+"/", "/proc/")
 	if resolved == "/" || isKernels && resolved != filepath.Clean(at) {
-		return fmt.Errorf("nothing can be mounted at %s, because that path leads to %.200q in the image; mount at another path, or remove the symbolic link", at, resolved)
+		return fmt.Errorf("nothing can be mounted at %s, because that path leads to %.200q in the image or the container; mount at another path, or remove the symbolic link", at, resolved)
 	}
 	return nil
 }

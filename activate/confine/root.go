@@ -24,8 +24,10 @@ type Root struct {
 	Layers []string `json:"layers,omitempty"`
 	// Work is a directory for what the program changes. Files in its directory "upper" cover those of the image.
 	Work string `json:"work"`
-	Dir  string `json:"dir"` // working directory; it is made if the image has none
-	Tmp  string `json:"tmp"` // mounted at /tmp and /var/tmp
+	// Layer, unless "", takes the place of Work as the directory in which a container's changes outlast this start.
+	Layer string `json:"layer,omitempty"`
+	Dir   string `json:"dir"` // working directory; it is made if the image has none
+	Tmp   string `json:"tmp"` // mounted at /tmp and /var/tmp
 	// Keep are directories of the machine that the program sees at their usual paths, both with and without symbolic links resolved.
 	Keep  []string `json:"keep,omitempty"`
 	Binds []Bind   `json:"binds,omitempty"`

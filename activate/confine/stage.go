@@ -17,7 +17,9 @@ import (
 type Owners struct {
 	// Layers, Volumes and Kept are the user namespaces that map the ids on disk: of the image, of volumes, and of Root.Keep.
 	Layers, Volumes, Kept *os.File
-	Root                  User // the container's root, as the node knows it
+	// Upper maps the ids in Root.Layer: like Volumes, and the node's root to itself, because overlayfs writes as that user.
+	Upper *os.File
+	Root  User // the container's root, as the node knows it
 }
 
 // Staged are the mounts from which a runtime puts a container together.
@@ -72,25 +74,23 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 	return s, err
 }
 
-// stageImage mounts the overlay. It is volatile because no start uses the changes of another.
+// stageImage mounts the overlay.
 func (r Root) stageImage(at string, o Owners) error {
 	if err := unix.Chdir(r.Work); err != nil {
 		return err
 	}
-	if err := r.coverKernelDirs(); err != nil {
-		return err
-	}
-	err := filepath.WalkDir("upper", func(path string, _ fs.DirEntry, err error) error {
-		return cmp.Or(err, os.Lchown(path, int(o.Root.UID), int(o.Root.GID)))
-	})
-	if err := cmp.Or(err, os.MkdirAll("work", 0o700)); err != nil {
+	options, err := r.attachUpper(o)
+	if err != nil {
 		return err
 	}
 	lower, err := r.attachLayers(&unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(o.Layers.Fd())})
 	if err != nil {
 		return err
 	}
-	return unix.Mount("overlay", at, "overlay", unix.MS_NODEV, "volatile,upperdir=upper,workdir=work,lowerdir="+strings.Join(lower, ":"))
+	if err := unix.Mount("overlay", at, "overlay", unix.MS_NODEV, options+",lowerdir="+strings.Join(lower, ":")); err != nil {
+		return err
+	}
+	return prepareOverlay(at, o.Root)
 }
 
 func (b Bind) stage(at string, ids *os.File) error {

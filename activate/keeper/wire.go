@@ -504,7 +504,7 @@ func (s *Spec) check() error {
 	if s.Tmp != "" && !filepath.IsAbs(s.Tmp) || min(s.Limits.Memory, s.Limits.CPU, s.Limits.Tasks, s.Limits.File) < 0 {
 		return bad("limits %+v, tmp %.80q", s.Limits, s.Tmp)
 	}
-	if r := s.Root; r != nil && !(filepath.IsAbs(r.Files) && filepath.IsAbs(r.Work) && filepath.IsAbs(r.Tmp)) {
+	if r := s.Root; r != nil && !(filepath.IsAbs(r.Files) && filepath.IsAbs(r.Work) && filepath.IsAbs(r.Tmp) && (r.Layer == "" || filepath.IsAbs(r.Layer))) {
 		return bad("a path of the service's image is not absolute")
 	}
 	if s.Launch.Container.Enabled != (s.Container != nil) || s.Container != nil && (s.Root == nil || s.User == nil || s.User.UID == 0 || s.User.GID == 0) {

@@ -28,9 +28,9 @@ func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 		all = append(all, b)
 	}
 	for _, m := range in.Spec.Launch.Binds.List() {
-		b := confine.Bind{At: m.At, ReadOnly: true, NoLinks: true}
+		b := confine.Bind{At: m.At, ReadOnly: !m.Writable, NoLinks: true}
 		switch {
-		case m.IsVolume():
+		case m.IsVolume() || isCopiedToLayer(m):
 			continue
 		case m.File != "":
 			b.From = filepath.Join(withoutLinks(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
@@ -67,7 +67,11 @@ func checkBinds(in activate.Instance, c image.Config) error {
 		if err != nil {
 			return fmt.Errorf("find the source of mount %q in package %s: %w", m.At, m.Package, err)
 		}
+		info, err := f.Stat()
 		f.Close()
+		if err == nil && m.Writable && !info.Mode().IsRegular() {
+			return fmt.Errorf("the mount %q cannot be writable, because its source is not a file; use a volume for a writable directory", m.At)
+		}
 	}
 	return volumes.Check(volumes.Of(in.Spec.Launch, c.Volumes))
 }
@@ -97,6 +101,9 @@ func setMode(in activate.Instance, m state.Bind) error {
 	mode := uint32(0o444)
 	if strings.HasPrefix(in.Spec.Files[m.File], "#!") {
 		mode = 0o555
+	}
+	if m.Writable {
+		mode |= 0o200
 	}
 	return root.Chmod(m.File, fs.FileMode(cmp.Or(m.Mode, mode)).Perm())
 }

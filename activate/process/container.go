@@ -82,6 +82,7 @@ func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	for _, dir := range slices.Concat(writtenDirs(in), slices.Sorted(maps.Values(in.Uses))) {
 		s.Root.Binds = append(s.Root.Binds, confine.Bind{From: dir, At: dir, ReadOnly: true})
 	}
+	s.Root.Binds = append(s.Root.Binds, copyBinds(in)...)
 	s.Notify = ""
 	s.Env = slices.DeleteFunc(s.Env, func(entry string) bool { // an image expects none of these defaults
 		name, _, _ := strings.Cut(entry, "=")
@@ -119,7 +120,7 @@ func furnishContainer(in activate.Instance, files *rootfs.FS) (err error) {
 		return nil
 	}
 	if _, missing := files.Lstat("tmp"); missing != nil {
-		tmp := filepath.Join(workOf(in), "upper", "tmp")
+		tmp := filepath.Join(agentLayer(in), "tmp")
 		err = cmp.Or(os.Mkdir(tmp, 0o700), os.Chmod(tmp, fs.ModeSticky|0o777))
 	}
 	for _, dir := range writtenDirs(in) {

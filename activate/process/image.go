@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 	"github.com/isonomia-mesh/isonomia/model/image"
@@ -94,6 +95,9 @@ func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	}
 	root := rootOf(in, c)
 	root.Layers = files.Dirs
+	if isContainer(in) {
+		root.Layers, root.Layer = append([]string{agentLayer(in)}, files.Dirs...), in.LayerDir
+	}
 	return in, root, checkBinds(in, c)
 }
 
@@ -173,7 +177,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	}
 	r.Binds = bindsOf(in, c)
 	for _, m := range rights.Mounts(in.Spec.Launch) {
-		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true, NodeOwners: slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From)})
+		r.Binds = append(r.Binds, confine.Bind{From: hostpath.Resolve(m.From), At: m.At, ReadOnly: m.ReadOnly, NoLinks: true, NodeOwners: slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From)})
 	}
 	return r
 }
@@ -181,7 +185,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 // workOf returns the directory for the writable layer of an instance's image.
 func workOf(in activate.Instance) string { return filepath.Join(in.RunDir, "image") }
 
-// furnish creates a fresh writable layer and the volume directories for an instance with an image.
+// furnish writes the agent's own files for an instance with an image, and creates the volume directories.
 func furnish(in activate.Instance, user *keeper.User) error {
 	if !in.Spec.Launch.Image {
 		return nil
@@ -200,7 +204,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 		}
 	}
 	work := workOf(in)
-	etc := filepath.Join(work, "upper", "etc")
+	etc := filepath.Join(agentLayer(in), "etc")
 	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700), os.MkdirAll(etc, 0o755)); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
@@ -209,8 +213,10 @@ func furnish(in activate.Instance, user *keeper.User) error {
 			return err
 		}
 	}
-	if err := give(filepath.Join(work, "upper"), user); err != nil {
-		return err
+	if !isContainer(in) {
+		if err := give(agentLayer(in), user); err != nil {
+			return err
+		}
 	}
 	if err := furnishVolumes(in, c, files, user); err != nil {
 		return err
@@ -219,6 +225,9 @@ func furnish(in activate.Instance, user *keeper.User) error {
 		return err
 	}
 	if err := furnishMounts(in); err != nil {
+		return err
+	}
+	if err := furnishLayer(in, c, files); err != nil {
 		return err
 	}
 	return convertVolumes(in, c, files, user, rootOf(in, c).Binds)

@@ -83,6 +83,9 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 	if err == nil {
 		err = m.end(ctx, in, slices.DeleteFunc(ended, func(s keeper.Status) bool { return s.State != keeper.Exited }))
 	}
+	if err == nil {
+		err = m.takeLayer(ctx, in)
+	}
 	defer lockVolumes(in)()
 	if err == nil {
 		err = refuseFirstStart(in)
@@ -111,6 +114,9 @@ func (m *Module) asArmed(ctx context.Context, in activate.Instance) (activate.In
 
 // launch makes the directories, which empties TMPDIR, and has the keeper start spec.
 func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.Spec, armed bool) (keeper.Status, error) {
+	if err := m.takeLayer(ctx, in); err != nil {
+		return keeper.Status{}, err
+	}
 	select {
 	case m.forks <- struct{}{}:
 		defer func() { <-m.forks }()

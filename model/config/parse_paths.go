@@ -1,6 +1,11 @@
 package config
 
-import "path"
+import (
+	"path"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+)
 
 // Values of the attribute path_owners.
 const (
@@ -33,5 +38,17 @@ func (p *parser) nodePaths(d *serviceDecl, c content) {
 			p.rep.fail(dir.at, `Write a directory of the nodes, such as "/mnt/nas".`, "%.80q cannot be a shared path", dir.text)
 		}
 		d.Run.SharedPaths = append(d.Run.SharedPaths, dir.text)
+	}
+}
+
+// createPaths reads create_paths, after mounts.
+func (p *parser) createPaths(d *serviceDecl, c content) {
+	mounts := rights.Mounts(d.Run.Launch)
+	for _, dir := range p.read.stringsOf(p.sidecarAttribute(c.has("create_paths")), nil) {
+		name := path.Clean(dir.text)
+		if !slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.From == name }) {
+			p.rep.fail(dir.at, "Write the path of the node as it is in mounts, before the colon.", "%.80q is in create_paths, but service %q does not mount it", dir.text, d.Name)
+		}
+		d.Run.CreatePaths = append(d.Run.CreatePaths, name)
 	}
 }

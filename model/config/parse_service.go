@@ -515,6 +515,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.rights(d, c)
 	p.read.containerRun(d, c)
 	p.nodePaths(d, c)
+	p.createPaths(d, c)
 	p.read.supervision(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")

@@ -88,6 +88,7 @@ func (p *parser) mount(d *serviceDecl, b block) {
 			p.rep.fail(c.has("mode").nameAt, "Remove mode: all users in the image can read the files of a package.", "mode cannot be set for files that are mounted from a package")
 		}
 	}
+	m.Writable = p.read.boolOf(p.sidecarAttribute(c.has("writable")), false)
 	p.addBind(d, m, b.name)
 }
 
@@ -153,6 +154,9 @@ func (p *parser) attachBinds() {
 		for _, b := range d.binds {
 			if taken[b.At] {
 				p.rep.fail(b.at, "Remove one of the two volumes or mounts, or change its path.", "service %q has two volumes or mounts at %s", d.Name, b.At)
+			}
+			if b.Writable && (!d.isContainer || d.IsImageServer()) {
+				p.rep.fail(b.at, `Remove writable, or add isolation = "container" to a service without replicas.`, "the mount %s cannot be writable, because service %q is no container", b.At, d.Name)
 			}
 			if b.Shared != "" && !d.IsImageServer() {
 				p.useVolume(d, &b)

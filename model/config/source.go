@@ -166,6 +166,7 @@ type Run struct {
 	Range     hcl.Range
 
 	SharedPaths []string // directories that are the same on all nodes
+	CreatePaths []string // the paths of mounts that a first deployment creates if they are missing
 	PathOwners  string   // OwnersOfNode, OwnersOfService, or "" if the plan chooses
 }
 

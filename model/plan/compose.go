@@ -94,6 +94,7 @@ type composer struct {
 	holds     map[string]hold   // by service; nil if paths of nodes play no part
 	pathUsers []pathUser
 	paths     []PathUse
+	lastGone  map[string][]*state.InstanceSpec // by service; nil until goneLast needs it
 	numbers   *allotter
 	reserved  map[string]state.Reservation
 	instances map[string]map[state.Slot]*state.InstanceSpec // by service
@@ -382,6 +383,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 		c.forUpdates(s, &r, deps)
 	}
 	tellIndex(&r)
+	c.chooseLayer(s, &r)
 	c.follow(s, &r, deps)
 	c.checkReach(s, node)
 	c.checkOnDemand(s, r)

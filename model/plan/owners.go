@@ -212,7 +212,7 @@ func needsAllowRoot(s *state.State, u Use) bool {
 	}
 	for _, n := range s.Nodes.Refs("") {
 		allowed := rights.Announced(n.Attributes)
-		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return isWithin(u.Name, canonicalPath(dir)) }) {
+		if slices.ContainsFunc(slices.Concat(allowed.Paths, allowed.Owners), func(dir string) bool { return isWithin(u.Name, rights.CanonicalPath(dir)) }) {
 			return false
 		}
 	}
@@ -223,7 +223,7 @@ func exposesAllSystems(s *state.State, name string) bool {
 	dirs := []string{"/proc", "/dev/shm", runtimePrefix}
 	for _, n := range s.Nodes.Refs("") {
 		if dir := n.Attributes[state.DataAttribute]; dir != "" {
-			dirs = append(dirs, canonicalPath(dir))
+			dirs = append(dirs, rights.CanonicalPath(dir))
 		}
 	}
 	return strings.HasPrefix(name, runtimePrefix) || slices.ContainsFunc(dirs, func(dir string) bool { return isWithin(name, dir) || isWithin(dir, name) })

@@ -22,6 +22,10 @@ type PathFacts struct {
 	GID      int         `json:"gid"`
 	Mode     fs.FileMode `json:"mode"`
 	Owners   []int       `json:"owners,omitempty"` // of its first entries
+
+	// Creatable says that the node would create the Missing path, and WhyNotCreatable why it would not.
+	Creatable       bool   `json:"creatable,omitempty"`
+	WhyNotCreatable string `json:"why_not_creatable,omitempty"`
 }
 
 // PathProblem is what stands against a PathUse.
@@ -42,15 +46,25 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	case here.Link:
 		return PathProblem{Text: where + " contains a symbolic link", Hint: "Run realpath on that node, and mount the path that it prints.", Fatal: true}
 	}
+	isNew := slices.Contains(u.Instance.NewPaths, u.From)
+	willBeCreated := isNew && here.Creatable
 	for _, id := range slices.Concat(u.Former, u.Choices) {
 		there, answered := facts[id]
 		if mayHaveData := there.HasData || !answered && slices.Contains(u.Former, id); mayHaveData && !here.HasData && !p.mayCreate(u) {
-			return PathProblem{Text: fmt.Sprintf("%s would find no data in %s, and its data seems to be on %s", service, where, s.NodeName(id)), Fatal: here.Missing, Abandons: true,
+			return PathProblem{Text: fmt.Sprintf("%s would find no data in %s, and its data seems to be on %s", service, where, s.NodeName(id)), Fatal: here.Missing && !willBeCreated, Abandons: true,
 				Hint: fmt.Sprintf("Copy the data first, or pin the service to %[1]s. In a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
 		}
 	}
+	if willBeCreated {
+		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist, and will be created as an empty directory", where, service),
+			Hint: "If that path should have data already, mount its disk first."}
+	}
 	if here.Missing {
-		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist", where, service), Hint: "Create the path on that node, or mount the disk that contains it.", Fatal: !p.mayCreate(u)}
+		text := fmt.Sprintf("%s, which %s mounts, does not exist", where, service)
+		if isNew && here.WhyNotCreatable != "" {
+			text += ", and is not created because " + here.WhyNotCreatable
+		}
+		return PathProblem{Text: text, Hint: "Create the path on that node, or mount the disk that contains it.", Fatal: !p.mayCreate(u)}
 	}
 	return u.judgeAccess(where, here, user)
 }

@@ -63,6 +63,7 @@ type PathUse struct {
 func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
 	owners := c.nodeOwners(s, r.Node)
 	r.Spec.Launch.Container.NodeOwners = strings.Join(owners, "\n")
+	r.NewPaths = c.newPaths(s, r.Node)
 	if c.in.Adapt || c.holds == nil || r.Index > 0 {
 		return
 	}

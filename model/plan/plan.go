@@ -403,6 +403,8 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("its volumes or mounts changed")
 		x.Launch.Binds = y.Launch.Binds
 	}
+	isRecreated := x.Launch.Container.Layer != y.Launch.Container.Layer
+	x.Launch.Container.Layer = y.Launch.Container.Layer
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {
 		add(otherDifference)
 	}
@@ -426,6 +428,9 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	}
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it is restarted"}
+		if isRecreated {
+			out = []string{"the container is recreated, without the files that it has outside its volumes"}
+		}
 	}
 	return append(out, networkChanges(a, b)...)
 }

@@ -3,7 +3,6 @@ package plan
 import (
 	"net/netip"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 
@@ -93,10 +92,10 @@ func usesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 	}
 	asked := rights.Of(spec)
 	for _, m := range asked.Mounts {
-		uses = append(uses, Use{Kind: UsePath, Name: canonicalPath(m.From), ReadOnly: m.ReadOnly})
+		uses = append(uses, Use{Kind: UsePath, Name: rights.CanonicalPath(m.From), ReadOnly: m.ReadOnly})
 	}
 	if asked.Link != "" {
-		uses = append(uses, Use{Kind: UsePath, Name: canonicalPath(asked.Link), IsLink: true})
+		uses = append(uses, Use{Kind: UsePath, Name: rights.CanonicalPath(asked.Link), IsLink: true})
 	}
 	for _, name := range asked.Capabilities {
 		add(UseCapability, name)
@@ -114,22 +113,13 @@ func usesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 	if account := server.account.In(spec.Settings); account != server.account.In(nil) {
 		add(UseAccount, account)
 	}
-	if socket := server.socket.In(spec.Settings); canonicalPath(socket) != canonicalPath(server.socket.In(nil)) {
+	if socket := server.socket.In(spec.Settings); rights.CanonicalPath(socket) != rights.CanonicalPath(server.socket.In(nil)) {
 		add(UseSocket, socket)
 	}
 	if port := types.PostgreSQLPort.In(spec.Settings); strings.Contains(port, "/") { // the port is part of the socket's path
 		add(UseSocket, port)
 	}
 	return uses
-}
-
-// canonicalPath resolves the one symbolic link that all distributions have. A mount follows no other link.
-func canonicalPath(name string) string {
-	name = path.Clean(name)
-	if isWithin(name, "/var/run") {
-		return strings.TrimPrefix(name, "/var")
-	}
-	return name
 }
 
 func usesOfIngresses(ingresses []state.Ingress) (uses []Use) {

@@ -211,13 +211,13 @@ func (l Allowed) Refusal(a Asked) string {
 		}
 	}
 	for _, dir := range a.Owners {
-		if !below(dir, l.Owners) {
+		if !permits(l.Owners, dir) {
 			return fmt.Sprintf("does not allow containers to use the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
 		}
 	}
 	const noPath = "does not allow services to mount the path %[1]s (isonomia agent --allow-path %[1]s)"
 	for _, m := range a.Mounts {
-		if !m.Within(l.Paths...) && !m.Within(l.Owners...) {
+		if !permits(l.Paths, m.From) && !permits(l.Owners, m.From) {
 			return fmt.Sprintf(noPath, m.From)
 		}
 	}

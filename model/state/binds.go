@@ -24,6 +24,9 @@ type Bind struct {
 	Mode    uint32 `json:"mode,omitempty"`    // of File
 
 	Mirrored bool `json:"mirrored,omitempty"` // Shared lies on the mirror
+
+	// Writable says that a container gets its own copy of the file of Package or File, and may change the copy. Since Version 24.
+	Writable bool `json:"writable,omitempty"`
 }
 
 // IsVolume reports whether b has data that outlast its program.

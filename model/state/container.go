@@ -53,4 +53,7 @@ type Container struct {
 	NodeOwners string `cbor:"23,keyasint,omitempty" json:"node_owners,omitempty"`
 	// LocalTime gives it the time zone of its node. Since Version 15.
 	LocalTime bool `cbor:"24,keyasint,omitempty" json:"local_time,omitempty"`
+	// Layer names its writable layer: instances with the same name are one container that was restarted. It is "" for a container
+	// that was deployed before Version 24, which has no /.dockerenv and loses its files at each restart.
+	Layer string `cbor:"50,keyasint,omitempty" json:"layer,omitempty"`
 }

@@ -346,6 +346,9 @@ type InstanceSpec struct {
 	Replicates bool `cbor:"52,keyasint,omitempty" json:",omitempty"`
 	// Carrier is the custody key of such a server, if the instance has its data there: see carrier.go. Since Version 10.
 	Carrier string `cbor:"53,keyasint,omitempty" json:",omitempty"`
+	// NewPaths are the paths of its node that the instance may create, because no service of its system has used them.
+	// They are not in the key. Since Version 24.
+	NewPaths []string `cbor:"51,keyasint,omitempty" json:",omitempty"`
 	// Mirrored says that the instance is a mirror, lies on it, or works on files that do: see mirror.go. Since Version 19.
 	Mirrored bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
 }

@@ -132,6 +132,8 @@ func WhyAlone(r, o InstanceSpec) string {
 		return "it has a writable mount"
 	case r.Update.StopFirst:
 		return "its update block says so"
+	case r.LastingLayer() != "" && r.LastingLayer() == o.LastingLayer(): // no instance has such a layer before SidecarVersion
+		return "the container keeps its files"
 	case bound(r):
 		return "it does not get its port from self.port"
 	case bound(o):

@@ -191,6 +191,7 @@ func newOn(h host, cfg Config) *Agent {
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	a.Replication, a.schedule.archives = a.newReplication(), a.newArchives()
 	all.replication = a.Replication
+	all.hostPaths = newPathCreator(cfg)
 	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
@@ -287,6 +288,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	a.observe(ctx, s)
 	a.own.cancelObsolete(s)
 	a.Locks.settle(ctx, s)
+	a.instances.followInstances(s)
 	a.arrange(ctx, s)
 	known := a.known(s, busy)
 	if !changing {
@@ -439,6 +441,7 @@ func (a *Agent) Observed() map[string]Observation {
 	a.tellMirrors(s, all)
 	a.comparisons.tellWarnings(all)
 	a.instances.tellWarnings(s, all)
+	a.instances.tellChangedFiles(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

@@ -186,7 +186,10 @@ func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.instances.checkRights(ctx, s, r)
 	}
 	if err == nil && ok {
-		err = armer.Arm(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
+		err = a.instances.createHostPaths(ctx, s, r)
+	}
+	if err == nil && ok {
+		err = armer.Arm(ctx, a.instances.withLayer(s, r))
 	}
 	if err != nil && ctx.Err() == nil {
 		a.cfg.Log.Info("a sleeping instance can be started on demand only while the agent is running", "service", r.Service, "reason", err)

@@ -46,6 +46,7 @@ func (a *Agent) startHooks() []hook {
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
 		{"unpack image", a.instances.unpackImage},
+		{"create host paths", a.instances.createHostPaths},
 		{"convert", a.convert},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -50,6 +51,9 @@ type instances struct {
 	memory   *disk.Memory
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
+
+	layers    layerSweep
+	hostPaths *hostpath.Creator
 
 	imageChecks imageChecks
 	oneOffs     oneOffs
@@ -237,7 +241,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if takesOver := r.Exclusive && r.Phase == state.Starting && r.OnDemand == nil; takesOver { // a repair by hand must have ended first
 		i.oneOffs.exclude(r.System, r.Service)()
 	}
-	in := i.of(s, r.InstanceSpec, r.Claim)
+	in := i.withLayer(s, r)
 	if r.IsJob() { // a run that was begun is waited for, and never begun again
 		switch last, runs := i.own.lastAttempt(r.Key); {
 		case claimOf(last) == r.Claim:

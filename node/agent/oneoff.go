@@ -38,7 +38,8 @@ type oneOff struct {
 func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
 	i, s := a.instances, a.cfg.Replica.State()
 	i.sweepOnce(context.WithoutCancel(ctx))
-	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage}}
+	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage},
+		{"create host paths", i.createHostPaths}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err
 	}

@@ -425,6 +425,8 @@ type Observation struct {
 	Progressing bool `json:"progressing,omitempty"`
 	// TimesOut says that its health check gets no answer in time.
 	TimesOut bool `json:"times_out,omitempty"`
+	// ChangedFiles has the paths of the writable mounts of files that its container has changed, one on each line.
+	ChangedFiles string `json:"changed_files,omitempty"`
 	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
 	Lags *health.Lags `json:"lags,omitempty"`
 	// Mirror describes its disk, if it is a mirror's primary.

@@ -113,6 +113,8 @@ type Instance struct {
 	StartWarning string `json:"start_warning,omitempty"`
 	// StartIncomplete says that the warning still holds: a port is closed, a check fails, or data are being worked on.
 	StartIncomplete bool `json:"start_incomplete,omitempty"`
+	// ChangedFiles are the mounted files, by their paths in the container, whose private copies the program has changed. No snapshot has these changes.
+	ChangedFiles []string `json:"changed_files,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.

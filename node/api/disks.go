@@ -41,6 +41,8 @@ type ServiceDisk struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
 	Bytes   int64  `json:"bytes"`
+	// Layer is the part of Bytes that the service's containers have written outside their volumes.
+	Layer int64 `json:"layer,omitempty"`
 	// Label is as in Instance.
 	Label string `json:"label,omitempty"`
 }

@@ -44,6 +44,8 @@ type ImageReply struct {
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
 	// TraefikLabels says that all nodes are of a release in which Traefik's labels become the ingress of a new project.
 	TraefikLabels bool `json:"traefik_labels,omitempty"`
+	// WritableFiles says that all nodes support writable in a mount block, and create_paths.
+	WritableFiles bool `json:"writable_files,omitempty"`
 }
 
 // Values of ImageReply.Translation.

@@ -326,6 +326,7 @@ type deploys struct {
 
 	snapshotCosts func(context.Context, map[string]budget.Allowance) (map[string]budget.Forecast, error) // see Agent.HandleForecast
 	hasFiles      func(state.InstanceSpec) bool                                                          // see Agent.HasFiles
+	checkNewPath  func(path string) error                                                                // see Agent.CheckNewPath
 	takenPorts    func(context.Context, *state.State, plan.Plan) (warnings []string)
 	probeNodes    func(context.Context, *state.State)
 

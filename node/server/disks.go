@@ -67,10 +67,25 @@ func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) 
 			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
 		}
 	}
+	for _, layer := range n.cfg.Agent.LayerDisks(ctx) {
+		addLayer(&d, layer)
+	}
 	slices.SortStableFunc(d.Services, func(a, b api.ServiceDisk) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	d.Mirrors = n.cfg.Agent.MirrorDisks(ctx)
 	d.Other = max(d.Size-d.Free-d.Data-d.Store-d.Unpacked-d.Logs-d.Temporary, 0)
 	return d, ctx.Err()
+}
+
+// addLayer counts the writable layer of a container as data of its service.
+func addLayer(d *api.NodeDisk, layer api.ServiceDisk) {
+	d.Data += layer.Bytes
+	i := slices.IndexFunc(d.Services, func(s api.ServiceDisk) bool { return s.System == layer.System && s.Service == layer.Service })
+	if i < 0 {
+		d.Services = append(d.Services, layer)
+		return
+	}
+	d.Services[i].Bytes += layer.Bytes
+	d.Services[i].Layer += layer.Layer
 }
 
 // tellReplicas gives each copy of a mirror the use of its primary: only that has the file system mounted.

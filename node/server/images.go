@@ -38,6 +38,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	out.SecondCopy = getsSecondCopy(s, intents)
 	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
 	out.TraefikLabels = s.Version >= state.SidecarVersion
+	out.WritableFiles = s.Version >= state.SidecarVersion
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -70,19 +71,19 @@ func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.Path
 
 func (n *deploys) pathsOn(ctx context.Context, node string, paths []string) (map[string]plan.PathFacts, error) {
 	if node == n.id.ID {
-		return answerPaths(ctx, paths)
+		return n.answerPaths(ctx, paths)
 	}
 	return rpc.Ask(ctx, callPaths, n.nodes.Peers, node, paths)
 }
 
 // answerPaths does not outwait its caller for a file server that hangs.
-func answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
+func (n *deploys) answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
 	done := make(chan map[string]plan.PathFacts, 1)
 	go func() {
 		found := map[string]plan.PathFacts{}
 		for _, path := range paths {
 			if f, err := inspectPath(path); err == nil {
-				found[path] = f
+				found[path] = n.withCreatable(path, f)
 			}
 		}
 		done <- found
@@ -95,12 +96,22 @@ func answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts
 	}
 }
 
-// unmappedFileSystems have no idmapped mounts. FUSE has them only if its server asks, which few do.
-var unmappedFileSystems = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
+// withCreatable adds whether this node would create a path that is missing.
+func (n *deploys) withCreatable(path string, f plan.PathFacts) plan.PathFacts {
+	if !f.Missing {
+		return f
+	}
+	if err := n.checkNewPath(path); err != nil {
+		f.WhyNotCreatable = err.Error()
+	} else {
+		f.Creatable = true
+	}
+	return f
+}
 
-// inspectPath follows no link, as a mount does not.
+// inspectPath follows the same links as a mount.
 func inspectPath(path string) (plan.PathFacts, error) {
-	fd, err := unix.Openat2(unix.AT_FDCWD, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+	fd, err := hostpath.Open(path)
 	switch {
 	case err == unix.ELOOP:
 		return plan.PathFacts{Link: true}, nil
@@ -111,12 +122,11 @@ func inspectPath(path string) (plan.PathFacts, error) {
 	}
 	defer unix.Close(fd)
 	var st unix.Stat_t
-	var system unix.Statfs_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return plan.PathFacts{}, err
 	}
 	f := plan.PathFacts{UID: int(st.Uid), GID: int(st.Gid), Mode: os.FileMode(st.Mode).Perm(), HasData: st.Size > 0}
-	f.Unmapped = unix.Fstatfs(fd, &system) == nil && slices.Contains(unmappedFileSystems, uint32(system.Type))
+	f.Unmapped = hostpath.IsUnmapped(fd)
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
 		f.Owners, err = ownersIn(fd)
 		f.Mode, f.HasData = f.Mode|os.ModeDir, len(f.Owners) > 0

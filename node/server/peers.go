@@ -74,7 +74,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		rpc.Serve(callRoundTrip, n.deploys.roundTrip),
 		rpc.Serve(build.CallLacks, build.Lacks),
 		rpc.Serve(callLookAgain, n.lookAgain),
-		rpc.Serve(callPaths, answerPaths),
+		rpc.Serve(callPaths, n.deploys.answerPaths),
 		rpc.Serve(callAccounts, readAccounts),
 		rpc.Serve(callOrphans, n.deploys.answerOrphans),
 		rpc.Serve(callLoginDatabases, n.cfg.Agent.DatabasesWithLogins),

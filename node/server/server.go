@@ -130,7 +130,7 @@ func New(cfg Config) *Server {
 	nodes := newCluster(cfg, known)
 	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, nodes: nodes, content: cfg.Content, vault: cfg.Vault, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles, snapshotCosts: cfg.Agent.HandleForecast},
+		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, nodes: nodes, content: cfg.Content, vault: cfg.Vault, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles, checkNewPath: cfg.Agent.CheckNewPath, snapshotCosts: cfg.Agent.HandleForecast},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.present = nodes.Skipping(n.whyGone)
 	n.recoverer = newRecoverer(cfg)

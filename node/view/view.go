@@ -81,6 +81,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Mirror = &api.MirrorDisk{Size: m.Size, Used: m.Used, Held: m.Held}
 	}
 	i.Restarts, i.StoppedBy = o.Restarts, r.Halted
+	if o.ChangedFiles != "" {
+		i.ChangedFiles = strings.Split(o.ChangedFiles, "\n")
+	}
 	if o.StartWarning != "" && (o.Progressing || isOfNewestIntent(s, r)) {
 		i.StartWarning = o.StartWarning
 		i.StartIncomplete = o.StartIncomplete

@@ -27,6 +27,9 @@ func (c *Config) MakeNamespaces(unshare Unshare) (n Namespaces, err error) {
 		n.Volumes, _, err = unshare(c.UIDs.Extents(DiskBase), c.GIDs.Extents(DiskBase), false)
 	}
 	if err == nil {
+		n.Upper, _, err = unshare(append(c.UIDs.Extents(DiskBase), only(0)...), append(c.GIDs.Extents(DiskBase), only(0)...), false)
+	}
+	if err == nil {
 		n.Kept, _, err = unshare(only(c.UIDs.Service), only(c.GIDs.Service), false)
 	}
 	if err != nil {
@@ -40,7 +43,7 @@ func (c *Config) MakeNamespaces(unshare Unshare) (n Namespaces, err error) {
 
 // Close leaves the namespaces to the processes and mounts that use them.
 func (n Namespaces) Close() {
-	for _, f := range []*os.File{n.Layers, n.Volumes, n.Kept, n.Net} {
+	for _, f := range []*os.File{n.Layers, n.Volumes, n.Upper, n.Kept, n.Net} {
 		f.Close()
 	}
 }

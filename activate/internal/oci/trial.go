@@ -57,7 +57,7 @@ func tryRoot(runtime string, root confine.Root) error {
 
 func trialRoot(scratch string) (confine.Root, error) {
 	volume := confine.Bind{From: filepath.Join(scratch, "volume"), At: "/volume", Volume: true}
-	root := confine.Root{Files: filepath.Join(scratch, "image"), Work: scratch, Binds: []confine.Bind{volume}}
+	root := confine.Root{Files: filepath.Join(scratch, "image"), Work: scratch, Layer: filepath.Join(scratch, "changes"), Binds: []confine.Bind{volume}}
 	for _, dir := range shellDirs {
 		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 			root.Binds = append(root.Binds, confine.Bind{From: resolved, At: dir, ReadOnly: true})
@@ -66,12 +66,12 @@ func trialRoot(scratch string) (confine.Root, error) {
 	if err := os.RemoveAll(scratch); err != nil { // of a process that was killed
 		return root, err
 	}
-	for _, dir := range []string{scratch, root.Files, volume.From, filepath.Join(scratch, "upper")} {
+	for _, dir := range []string{scratch, root.Files, volume.From} {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return root, err
 		}
 	}
-	return root, os.Chown(volume.From, DiskBase, DiskBase)
+	return root, cmp.Or(os.Chown(volume.From, DiskBase, DiskBase), MakeLayer(root.Layer))
 }
 
 // sweeperScript waits for the end of its input. Then it kills what is in the group $1, and removes that, its parent and their bundles $2.

@@ -45,7 +45,15 @@ func (t *translator) nodeMount(s *service, m mount) {
 		t.warn(m.at, fmt.Sprintf("Start the node's agent with --allow-owners %s, or use a named volume. (--allow-path also permits the mount, but gives the container other user ids in that path.)", source),
 			"%s is a path of the node: its files %s", source, lack)
 		s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
+		if t.createsHostPath(s, m) && !slices.Contains(s.createPaths, source) {
+			s.createPaths = append(s.createPaths, source)
+		}
 	}
+}
+
+// createsHostPath reports whether a missing source becomes a directory. Docker does not create the device of a volume.
+func (t *translator) createsHostPath(s *service, m mount) bool {
+	return t.project.WritableFiles && !s.isServer() && m.device == "" && (m.Bind == nil || bool(m.Bind.CreateHostPath))
 }
 
 // nodePaths writes the attributes of run for what nodeMount has found.
@@ -54,6 +62,7 @@ func (t *translator) nodePaths(s *service) {
 	if t.optional(s.at.in("volumes"), "mounts", s.nodeMounts); len(s.nodeMounts) == 0 {
 		return
 	}
+	t.optional(s.at.in("volumes"), "create_paths", s.createPaths)
 	nearest := func(key string) settings {
 		if s.extension.has(key) {
 			return s.extension

@@ -55,6 +55,8 @@ type Project struct {
 	IgnoresTraefik bool
 	// MayBeDeployed says that the cluster is too old to tell of the project's last deployment.
 	MayBeDeployed bool
+	// WritableFiles says that the cluster can give containers their own copies of files, and can create missing host paths.
+	WritableFiles bool
 	// KeepsImages makes missing the default pull_policy, as in Docker. KeepsBuilds keeps deployed images instead of building them.
 	KeepsImages, KeepsBuilds bool
 	// Selection says which services the model takes from the files. The others stay as they are deployed.

@@ -41,6 +41,7 @@ type service struct {
 
 	mounts            []mount // see mountsOf
 	nodeMounts, tmpfs []string
+	createPaths       []string
 	localTime         bool
 	sharesVolume      bool
 }

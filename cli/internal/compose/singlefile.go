@@ -13,7 +13,10 @@ import (
 func (t *translator) singleFile(s *service, m mount) {
 	shown := t.relative(m.Source)
 	_, private := t.readPrivate(m.at, m.Source)
+	isCopied := !m.ReadOnly && t.project.WritableFiles && !t.project.FirstTranslation && !s.isServer()
 	switch {
+	case private && isCopied:
+		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is stored as a secret, so the program's changes to the file are lost when the container restarts", shown)
 	case private && !m.ReadOnly:
 		t.warn(m.at, "Add :ro to the mount. If the program must write to the file, mount the file's directory instead.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	case !private && t.isData(m.Source):
@@ -22,10 +25,10 @@ func (t *translator) singleFile(s *service, m mount) {
 			t.dataFile(s, m)
 			return
 		}
-	case !m.ReadOnly:
+	case !m.ReadOnly && !isCopied:
 		t.warn(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	}
-	t.files(m.at, m.Source, m.Target)
+	t.files(m.at, m.Source, m.Target, isCopied)
 }
 
 // isData reports whether a service writes to a file. Its content has no say, so that no edit turns data into configuration.

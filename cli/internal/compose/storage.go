@@ -254,18 +254,22 @@ func (t *translator) projectMount(s *service, m mount) {
 		s.tmpfs = append(s.tmpfs, tmpfs(m))
 		return
 	}
-	t.files(m.at, m.Source, m.Target)
+	t.files(m.at, m.Source, m.Target, false)
 }
 
-// files mounts a file or a directory of this machine to read.
-func (t *translator) files(at place, source, target string) {
+// files mounts a file or a directory of this machine. With writable, the container may change its own copy of the file.
+func (t *translator) files(at place, source, target string, writable bool) {
 	shown := t.relative(source)
 	if t.kindOf(source) == missingPath {
 		t.fail(at, "Create the missing file or directory, or correct the path.", "%s does not exist", shown)
 		return
 	}
 	if raw, private := t.readPrivate(at, source); private {
-		t.content(at, target, t.withSecrets(at, t.remember(source, t.variables.tokenFor(fileScope, strings.TrimLeft(shown, "./"), raw))), nil)
+		text := t.withSecrets(at, t.remember(source, t.variables.tokenFor(fileScope, strings.TrimLeft(shown, "./"), raw)))
+		t.block(at, "mount", target, func() {
+			t.set(at, "content", text)
+			t.optional(at, "writable", writable)
+		})
 		return
 	}
 	name := t.storeName(filesPackage, source)
@@ -276,7 +280,10 @@ func (t *translator) files(at place, source, target string) {
 	if t.isFile(source) {
 		inside += hcltext.Escape("/" + filepath.Base(source))
 	}
-	t.block(at, "mount", target, func() { t.set(at, "source", expression(`"`+inside+`"`)) })
+	t.block(at, "mount", target, func() {
+		t.set(at, "source", expression(`"`+inside+`"`))
+		t.optional(at, "writable", writable)
+	})
 }
 
 // readPrivate returns a file that must travel as a secret.
@@ -327,7 +334,7 @@ func (t *translator) configMount(at place, ref types.FileReferenceConfig) {
 	c, target := t.project.spec.Configs[ref.Source], path.Join("/", cmp.Or(ref.Target, ref.Source))
 	switch {
 	case c.File != "":
-		if t.files(at, c.File, target); ref.Mode != nil {
+		if t.files(at, c.File, target, false); ref.Mode != nil {
 			t.warn(at.in("mode"), "All users in the container can read a config that comes from a file. They can also execute it if you can execute the original file.", "mode has no effect on a config from a file")
 		}
 	case c.Environment != "" && c.Content == "":

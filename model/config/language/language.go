@@ -98,6 +98,7 @@ var Blocks = byName(
 		{"groups", "in a container: supplementary groups of the container's user", `["audio", "44"]`, "the user's groups in the image's `/etc/group`"},
 		{"hostname", "in a container: the container's host name", `"queue"`, "the service's name"},
 		{"shared_paths", "directories that are the same on all nodes, as on NFS. `mounts` in these directories do not [tie the service](../guides/CONTAINERS.md#host-paths) to its node", `["/mnt/nas"]`, "none"},
+		{"create_paths", "in a container: the node's directories in `mounts` that are created if they are missing and were never mounted", `["/srv/apps/wiki"]`, "none"},
 		{"path_owners", "in a container: which [user ids](../guides/CONTAINERS.md#user-ids) the container uses in its `mounts`, those of the `node` or of the `service`", `"node"`, "the deployed setting; for a new service, `node` where that is allowed"},
 		{"local_time", "in a container: whether the container gets copies of the node's `/etc/localtime` and `/etc/timezone`", "true", "`false`"},
 		{"extra_hosts", "in a container: more entries of `/etc/hosts`, as `NAME=ADDRESS`. The address `host-gateway` stands for the container's node", `["host.docker.internal=host-gateway"]`, "none"},

@@ -12,4 +12,5 @@ var mount = Block{Name: "mount", Label: "PATH", Attributes: []Attribute{
 	{"source", "the file or directory of a package to mount", `"${package.python}/pip.conf"`, ""},
 	{"content", "instead of `source`: the text of a file. It may contain secrets", `"listen 80"`, ""},
 	{"mode", "with `content`: the file's permissions, as octal digits", `"0400"`, "`\"0444\"`; `\"0555\"` if the content begins with `#!`"},
+	{"writable", "in a container: whether the program gets its own copy of the file, which it may change. The copy is in no snapshot", `true`, "`false`"},
 }}

@@ -1,0 +1,28 @@
+package process
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+)
+
+// OwnerOfNewPath returns who must own a new directory of the node, so that a container can write to it at a mount.
+func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error) {
+	service := hostpath.IDs{UID: in.Spec.UID, GID: in.Spec.GID} // the node knows the container's main user by these ids
+	if !slices.Contains(rights.NodeOwners(in.Spec.Launch), m.From) {
+		return hostpath.Owner{Mapped: service, Unmapped: service}, nil
+	}
+	c, err := readImage(in.Package)
+	if err != nil {
+		return hostpath.Owner{}, err
+	}
+	files, err := filesOf(in)
+	if err != nil {
+		return hostpath.Owner{}, err
+	}
+	main, _, err := containerUser(in, c)
+	heir := heirOf(files, m.At, main)
+	return hostpath.Owner{Mapped: hostpath.IDs{UID: int(heir.UID), GID: int(heir.GID)}, Unmapped: service}, err
+}

@@ -1,0 +1,95 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/model/image"
+)
+
+// A container's writable layer may outlast its starts, and is then full of links that the container has chosen. So the agent
+// never opens a path in it. activate/internal/oci/DESIGN.md describes the layers.
+
+// layerUserFile, in LayerDir, has the id of the instance that used the layer last.
+const layerUserFile = "instance"
+
+// agentLayer returns the directory for the files that cover those of the image. It is made anew for each start. For a container
+// it is a lower layer, and for a process the writable layer itself.
+func agentLayer(in activate.Instance) string {
+	if isContainer(in) {
+		return filepath.Join(workOf(in), "agent")
+	}
+	return filepath.Join(workOf(in), "upper")
+}
+
+// takeLayer waits until no other instance uses the layer, because two overlays on one upper directory would damage it. The gates
+// of State stop the earlier instance first, but do not cover a process that State has forgotten.
+func (m *Module) takeLayer(ctx context.Context, in activate.Instance) error {
+	if in.LayerDir == "" {
+		return nil
+	}
+	last, _ := os.ReadFile(filepath.Join(in.LayerDir, layerUserFile)) // a new layer has none
+	if len(last) == 0 || string(last) == in.ID {
+		return nil
+	}
+	starts, err := m.attempts(ctx, activate.Instance{ID: string(last)})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := withinLaunch(ctx, in)
+	defer cancel()
+	for _, st := range starts {
+		switch st.State {
+		case keeper.Exited:
+		case keeper.Armed:
+			err = m.end(ctx, in, []keeper.Status{st})
+		default:
+			_, err = m.keeper.Await(ctx, st.ID)
+		}
+		if err != nil {
+			return fmt.Errorf("wait for the previous instance, which still uses the container's files: %w", err)
+		}
+	}
+	return nil
+}
+
+// furnishLayer adds /.dockerenv, and makes the lasting layer and the copies of files unless they exist.
+func furnishLayer(in activate.Instance, c image.Config, files *rootfs.FS) error {
+	if in.Spec.Launch.Container.Layer == "" {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(agentLayer(in), ".dockerenv"), nil, 0o755); err != nil {
+		return err
+	}
+	if in.LayerDir != "" {
+		if err := makeLastingLayer(in); err != nil {
+			return fmt.Errorf("make the container's writable layer: %w", err)
+		}
+	}
+	return makeCopies(in, c, files)
+}
+
+// makeLastingLayer also empties the layer while a volume is new. Such a volume is reset after a first start that was cut off, and
+// the layer must not tell the entry point that the volume has been initialised.
+func makeLastingLayer(in activate.Instance) error {
+	hasNewVolume := false
+	err := eachNewVolume(in, func(firststart.Volume, firststart.Note) error {
+		hasNewVolume = true
+		return nil
+	})
+	if err == nil && hasNewVolume {
+		err = os.RemoveAll(in.LayerDir)
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(oci.MakeLayer(in.LayerDir), os.WriteFile(filepath.Join(in.LayerDir, layerUserFile), []byte(in.ID), 0o600))
+}

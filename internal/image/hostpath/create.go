@@ -1,0 +1,178 @@
+package hostpath
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+)
+
+// IDs are a user and a group of the node.
+type IDs struct{ UID, GID int }
+
+// Owner is the owner of a new directory, on a file system with idmapped mounts and on one without.
+type Owner struct{ Mapped, Unmapped IDs }
+
+// Creator creates missing paths. It records on disk which paths were ever mounted on this node, and never creates those: they had
+// data, so their disk is probably not mounted.
+type Creator struct {
+	Record  string   // the file with the paths, one on each line
+	Allowed []string // the directories below which paths may be created
+
+	mu      sync.Mutex      // guards mounted
+	mounted map[string]bool // nil until Record has been read
+}
+
+func (c *Creator) load() error {
+	if c.mounted != nil {
+		return nil
+	}
+	text, err := os.ReadFile(c.Record)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	c.mounted = map[string]bool{}
+	for line := range strings.Lines(string(text)) {
+		c.mounted[strings.TrimSuffix(line, "\n")] = true
+	}
+	return nil
+}
+
+// NoteMounted records that services use the paths.
+func (c *Creator) NoteMounted(paths ...string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.load(); err != nil {
+		return err
+	}
+	var lines []string
+	for _, path := range paths {
+		if path = rights.CanonicalPath(path); !c.mounted[path] {
+			lines = append(lines, path)
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	for path := range c.mounted {
+		lines = append(lines, path)
+	}
+	slices.Sort(lines)
+	c.mounted = nil // the next call reads what has reached the disk
+	return durable.WriteFile(c.Record, []byte(strings.Join(slices.Compact(lines), "\n")+"\n"), 0o600)
+}
+
+// Check returns why Create would refuse a missing path, in words that can follow "because".
+func (c *Creator) Check(path string) error {
+	parent, _, err := c.openParent(path)
+	if err != nil {
+		return err
+	}
+	return unix.Close(parent)
+}
+
+// openParent opens the deepest directory of a path that exists, and returns the names that are missing below it.
+func (c *Creator) openParent(path string) (parent int, missing []string, err error) {
+	dir := filepath.Clean(path)
+	for parent, err = Open(dir); errors.Is(err, unix.ENOENT) && dir != "/"; parent, err = Open(dir) {
+		missing = slices.Insert(missing, 0, filepath.Base(dir))
+		dir = filepath.Dir(dir)
+	}
+	if err != nil {
+		return -1, nil, fmt.Errorf("%s cannot be opened as a directory without symbolic links: %w", dir, err)
+	}
+	if len(missing) > 0 {
+		if err := c.checkMissing(path, filepath.Join(dir, missing[0])); err != nil {
+			unix.Close(parent)
+			return -1, nil, err
+		}
+	}
+	return parent, missing, nil
+}
+
+// checkMissing judges a path of which top is the first directory that is missing.
+func (c *Creator) checkMissing(path, top string) error {
+	if !IsWithin(filepath.Dir(top), c.Allowed) {
+		return errors.New("the directory that the node allows does not exist either")
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.load(); err != nil {
+		return err
+	}
+	wanted := rights.Mount{From: rights.CanonicalPath(path)}
+	for used := range c.mounted {
+		old := rights.Mount{From: used}
+		if old.Within(wanted.From) || wanted.Within(used) && old.Within(rights.CanonicalPath(top)) {
+			return fmt.Errorf("a service has used %s before, so its disk may not be mounted", used)
+		}
+	}
+	return nil
+}
+
+// Create makes a directory unless it exists. Missing directories above it belong to root, as under Docker.
+func (c *Creator) Create(path string, owner Owner) error {
+	fd, missing, err := c.openParent(path)
+	if err != nil {
+		return fmt.Errorf("%s is not created because %w", path, err)
+	}
+	dir := os.NewFile(uintptr(fd), path)
+	defer func() { dir.Close() }()
+	for i, name := range missing {
+		next, isNew, err := makeDirAt(dir, name)
+		if err != nil {
+			return fmt.Errorf("create %s: %w", path, err)
+		}
+		dir.Close()
+		dir = next
+		if !isNew {
+			continue
+		}
+		if err := finish(dir, owner, i == len(missing)-1); err != nil {
+			return fmt.Errorf("set the owner of %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// makeDirAt makes and opens a directory. isNew is false if another start was quicker.
+func makeDirAt(parent *os.File, name string) (dir *os.File, isNew bool, err error) {
+	made := unix.Mkdirat(int(parent.Fd()), name, 0o755)
+	if made != nil && !errors.Is(made, unix.EEXIST) {
+		return nil, false, made
+	}
+	fd, err := unix.Openat(int(parent.Fd()), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, false, err
+	}
+	return os.NewFile(uintptr(fd), name), made == nil, nil
+}
+
+// finish gives the last directory of a path to its owner. A service that may write to the parent could have renamed another
+// directory to this name meanwhile, so one with files is left alone.
+func finish(dir *os.File, owner Owner, isLast bool) error {
+	if !isLast {
+		return dir.Sync()
+	}
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	ids := owner.Mapped
+	if IsUnmapped(int(dir.Fd())) {
+		ids = owner.Unmapped
+	}
+	if err := dir.Chown(ids.UID, ids.GID); err != nil {
+		return err
+	}
+	return dir.Sync()
+}

@@ -1,0 +1,51 @@
+// Package hostpath finds and creates the paths of a node that containers mount. It follows no symbolic link that a service could have made.
+package hostpath
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+)
+
+// Resolve replaces a link of the operating system at the beginning of a path, such as /lib, if this machine has that link and it
+// leads to its usual target. Other links stay in the path, and the mount refuses them.
+func Resolve(path string) string { return resolveBelow("/", path) }
+
+func resolveBelow(root, path string) string {
+	link, usual := rights.SystemLink(path)
+	if link == "" {
+		return path
+	}
+	target, err := os.Readlink(filepath.Join(root, link))
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(filepath.Dir(link), target)
+	}
+	if err != nil || filepath.Clean(target) != usual {
+		return path
+	}
+	return rights.CanonicalPath(path)
+}
+
+// IsWithin reports whether a path lies in one of dirs on this machine.
+func IsWithin(path string, dirs []string) bool {
+	resolved := rights.Mount{From: Resolve(path)}
+	return slices.ContainsFunc(dirs, func(dir string) bool { return resolved.Within(Resolve(dir)) })
+}
+
+// Open returns a descriptor with O_PATH. The error is unix.ELOOP if the path has a link that Resolve leaves.
+func Open(path string) (int, error) {
+	return unix.Openat2(unix.AT_FDCWD, Resolve(path), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+}
+
+// unmappedFileSystems have no idmapped mounts. FUSE has them only if its server asks, which few do.
+var unmappedFileSystems = []uint32{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
+
+// IsUnmapped reports whether the file system of an open file is known to lack idmapped mounts.
+func IsUnmapped(fd int) bool {
+	var system unix.Statfs_t
+	return unix.Fstatfs(fd, &system) == nil && slices.Contains(unmappedFileSystems, uint32(system.Type))
+}

@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/image/hostpath"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func newPathCreator(cfg Config) *hostpath.Creator {
+	allowed := slices.Concat(cfg.Allowed.Paths, cfg.Allowed.Owners)
+	if cfg.Allowed.Root {
+		allowed = []string{"/"}
+	}
+	return &hostpath.Creator{Record: filepath.Join(cfg.Dir, "mounted-paths"), Allowed: allowed}
+}
+
+// CheckNewPath returns why this node would not create a missing path for a new mount.
+func (a *Agent) CheckNewPath(path string) error { return a.instances.hostPaths.Check(path) }
+
+// createHostPaths creates the missing directories of new mounts, and records that they are in use.
+func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.Instance) error {
+	if len(r.NewPaths) == 0 {
+		return nil
+	}
+	for _, m := range i.newMountsFor(s, r) {
+		owner, err := process.OwnerOfNewPath(i.of(s, *m.of, 0), m.Mount)
+		if err != nil {
+			return err
+		}
+		if err := i.hostPaths.Create(m.From, owner); err != nil {
+			return fmt.Errorf("%w; mount the disk that contains the path, or create the directory yourself", err)
+		}
+	}
+	return i.hostPaths.NoteMounted(r.NewPaths...)
+}
+
+// newMount is a mount of one of an instance's NewPaths.
+type newMount struct {
+	rights.Mount
+	of *state.InstanceSpec
+}
+
+// newMountsFor returns the new mounts of r, and those of its system that contain them, each directory before those in it. So a
+// directory gets the owner that its own service needs, whichever service starts first.
+func (i *instances) newMountsFor(s *state.State, r state.Instance) (all []newMount) {
+	for o := range s.SystemRefs(r.System) {
+		if o.Node != r.Node || o.Obsolete && o.Key != r.Key {
+			continue
+		}
+		for _, m := range rights.Mounts(o.Spec.Launch) {
+			isAbove := func(path string) bool { return path != m.From && rights.Mount{From: path}.Within(m.From) }
+			if slices.Contains(o.NewPaths, m.From) && (o.Key == r.Key || slices.ContainsFunc(r.NewPaths, isAbove)) {
+				all = append(all, newMount{m, &o.InstanceSpec})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b newMount) int { return strings.Compare(a.From, b.From) })
+	return all
+}
+
+// noteMountedPaths records the paths of the active instances, which an earlier release may have started.
+func (i *instances) noteMountedPaths(s *state.State) {
+	var paths []string
+	for r := range i.active(s) {
+		for _, m := range rights.Mounts(r.Spec.Launch) {
+			paths = append(paths, m.From)
+		}
+	}
+	if err := i.hostPaths.NoteMounted(paths...); err != nil {
+		i.cfg.Log.Warn("cannot record which host paths are mounted", "err", err)
+	}
+}
+
+// checkSystemLinks refuses a mount that is allowed only under its other name, such as /lib below /usr, on a machine where the two
+// names are different directories.
+func checkSystemLinks(allowed rights.Allowed, asked rights.Asked) error {
+	for _, m := range asked.Mounts {
+		dirs, flag := slices.Concat(allowed.Paths, allowed.Owners), "--allow-path"
+		if slices.Contains(asked.Owners, m.From) {
+			dirs, flag = allowed.Owners, "--allow-owners"
+		}
+		if !allowed.Root && !m.Within(dirs...) && !hostpath.IsWithin(m.From, dirs) {
+			return fmt.Errorf("this node does not allow services to mount the path %[1]s (isonomia agent %[2]s %[1]s)", m.From, flag)
+		}
+	}
+	return nil
+}
