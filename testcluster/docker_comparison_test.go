@@ -126,10 +126,11 @@ var comparedLines = []comparedLine{
 	{command: "restart db", effect: effect{started: "db"}},
 	{command: "restart", effect: effect{started: allServices}},
 	{command: "exec worker sh -c 'echo draft >/note'", effect: effect{sees: facts{"worker.scratch": "draft"}}},
-	{
-		command: "restart worker", effect: effect{started: "worker"},
-		row: "files outside volumes", ours: &effect{started: "worker", sees: facts{"worker.scratch": ""}},
-	},
+	{command: "restart worker", effect: effect{started: "worker"}},
+	{command: "stop worker", effect: effect{stopped: "worker"}},
+	{command: "start worker", effect: effect{started: "worker"}},
+	{command: "up -d --force-recreate --no-deps worker", effect: effect{started: "worker", sees: facts{"worker.scratch": ""}}},
+	{command: "exec worker sh -c 'test -e /.dockerenv && echo draft >/note'", effect: effect{sees: facts{"worker.scratch": "draft"}}},
 
 	{command: "down worker", effect: effect{stopped: "worker"}},
 	{command: "up -d", effect: effect{started: "worker", sees: facts{"worker.scratch": ""}}},

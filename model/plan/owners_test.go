@@ -104,6 +104,8 @@ var sharingRules = map[string][]sharingCase{
 		{withHostPath("/srv/media:/m"), withHostPath("/srv:/m:ro"), "bob"},
 		{withHostPath("/srv/keys:/m:ro"), withHostPath("/srv/other/../keys:/m:ro"), "bob"},
 		{withHostPath("/run/bob/app.sock:/s"), withHostPath("/var/run/bob:/s"), "bob"},
+		{"", withHostPath("/lib/modules:/lib/modules:ro"), ""},
+		{"", withHostPath("/lib/modules:/lib/modules"), "all"},
 		{withHostPath("/srv/media:/m"), containerWith(onNoNode, `mounts = ["/srv/media:/m"]`), "bob"},
 		{withHostPath("/srv/media:/m"), withHostPath("/srv/media-2:/m"), ""},
 		{withHostPath("/:/host:ro"), withHostPath("/srv/media:/m"), ""},

@@ -14,11 +14,11 @@ import (
 )
 
 func newPathCreator(cfg Config) *hostpath.Creator {
-	allowed := slices.Concat(cfg.Allowed.Paths, cfg.Allowed.Owners)
+	asRoot := cfg.Allowed.Owners
 	if cfg.Allowed.Root {
-		allowed = []string{"/"}
+		asRoot = []string{"/"}
 	}
-	return &hostpath.Creator{Record: filepath.Join(cfg.Dir, "mounted-paths"), Allowed: allowed}
+	return &hostpath.Creator{Record: filepath.Join(cfg.Dir, "mounted-paths"), Allowed: slices.Concat(cfg.Allowed.Paths, asRoot), AsRoot: asRoot}
 }
 
 // CheckNewPath returns why this node would not create a missing path for a new mount.

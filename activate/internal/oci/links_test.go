@@ -1,6 +1,8 @@
 package oci
 
 import (
+	"cmp"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +29,19 @@ func addFiles(t *testing.T, dir, words string) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// addFilesToLayer is addFiles for what an earlier start of a container has left.
+func addFilesToLayer(t *testing.T, layer, words string) {
+	t.Helper()
+	upper := filepath.Join(layer, "upper")
+	addFiles(t, upper, words)
+	err := filepath.WalkDir(upper, func(path string, _ fs.DirEntry, err error) error {
+		return cmp.Or(err, os.Lchown(path, DiskBase, DiskBase))
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -64,13 +79,17 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range []struct{ image, volume, mountAgainAt, refusal string }{
+	for _, c := range []struct{ image, layer, volume, mountAgainAt, refusal string }{
 		{image: "dev>OUTSIDE"},
 		{image: "dev>../../../../../..OUTSIDE proc>OUTSIDE sys>OUTSIDE"},
 		{image: "dev proc sys"},
 		{image: "dev/pts>OUTSIDE dev/shm>OUTSIDE dev/ptmx>OUTSIDE/ptmx"},
 		{image: "var/run>/run", mountAgainAt: "/var/run/app"},
 		{image: "data>/", volume: "dev>OUTSIDE", mountAgainAt: "/data", refusal: "nothing can be mounted at /data"},
+		{layer: "dev>OUTSIDE proc>OUTSIDE sys>OUTSIDE tmp>OUTSIDE .dockerenv>OUTSIDE/file"},
+		{layer: "dev/pts>OUTSIDE dev/ptmx>OUTSIDE/ptmx proc sys"},
+		{layer: "volume>OUTSIDE data>../../../../../..OUTSIDE", mountAgainAt: "/data/app"},
+		{layer: "data>/", volume: "dev>OUTSIDE", mountAgainAt: "/data", refusal: "nothing can be mounted at /data"},
 	} {
 		for _, runtime := range runtimes {
 			root, err := trialRoot(filepath.Join(t.TempDir(), trialDir))
@@ -80,6 +99,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 			volume := root.Binds[0].From
 			addFiles(t, root.Files, strings.ReplaceAll(c.image, "OUTSIDE", outside))
 			addFiles(t, volume, strings.ReplaceAll(c.volume, "OUTSIDE", outside))
+			addFilesToLayer(t, root.Layer, strings.ReplaceAll(c.layer, "OUTSIDE", outside))
 			if c.mountAgainAt != "" {
 				root.Binds = append(root.Binds, confine.Bind{From: volume, At: c.mountAgainAt, Volume: true})
 			}

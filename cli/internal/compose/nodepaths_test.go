@@ -136,6 +136,9 @@ func TestPlansCheckPaths(t *testing.T) {
 		{owners: "service", here: plan.PathFacts{Mode: 0o666}},
 		{owners: "node", here: plan.PathFacts{Unmapped: true}, want: "cannot map"},
 		{owners: "node", here: plan.PathFacts{Missing: true}, want: "Fatal:true"},
+		{owners: "node", here: plan.PathFacts{Missing: true, WhyNotCreatable: "it was used"}, want: "not created because it was used"},
+		{owners: "node", here: plan.PathFacts{Missing: true, Creatable: true}, want: "mount its disk first. Fatal:false"},
+		{owners: "node", here: plan.PathFacts{Missing: true, Creatable: true}, elsewhere: full, want: "Fatal:false Abandons:true"},
 		{owners: "node", here: private, elsewhere: full, want: "Abandons:true"},
 		{owners: "node", here: full, elsewhere: full},
 	} {

@@ -19,9 +19,14 @@ type site struct {
 	t *testing.T
 }
 
-func newSite(t *testing.T) site {
+func newSite(t *testing.T) site { return newSiteOfVersion(t, state.StateVersion) }
+
+func newSiteOfVersion(t *testing.T, version int) site {
 	c := site{modeltest.NewCluster(t, 3), t}
-	c.Upgrade()
+	for _, n := range c.S.Nodes.All() {
+		c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: n.Host, StateMax: version})
+	}
+	c.Must(state.Upgrade{Version: version})
 	for _, n := range []string{"n1", "n2", "n3"} {
 		c.announce(n, map[string]string{state.AttrRuntime: "runc", state.AttrNetwork: "yes", state.AttrOS: "linux", state.AttrArch: "amd64", state.AttrZone: "a", state.AttrCores: n[1:]})
 	}
@@ -38,7 +43,13 @@ func (c site) announce(node string, more map[string]string) {
 
 // deploy commits a Compose file as a system. Its instances are planned.
 func (c site) deploy(system, yaml string) (plan.Plan, error) {
-	m := load(c.t, yaml, nil).Translate(nil)
+	return c.deployWith(system, yaml, plan.DeployOptions{})
+}
+
+func (c site) deployWith(system, yaml string, options plan.DeployOptions) (plan.Plan, error) {
+	project := load(c.t, yaml, files{"app.conf": "green"})
+	project.WritableFiles = c.S.Version >= state.SidecarVersion
+	m := project.Translate(nil)
 	if m.Diagnostics.HasErrors() {
 		return plan.Plan{}, m.Diagnostics
 	}
@@ -48,7 +59,7 @@ func (c site) deploy(system, yaml string) (plan.Plan, error) {
 			packages[config.PackageKey(s.Name, p.System)] = strings.Repeat("a", 64)
 		}
 	}
-	manifest, diags := plan.Compose{State: c.S, System: system, Model: m.Config, Packages: packages}.Deployment()
+	manifest, diags := plan.Compose{State: c.S, System: system, Model: m.Config, Packages: packages}.WithOptions(options).Deployment()
 	if diags.HasErrors() {
 		return plan.Plan{}, diags
 	}

@@ -28,6 +28,8 @@ type Owner struct{ Mapped, Unmapped IDs }
 type Creator struct {
 	Record  string   // the file with the paths, one on each line
 	Allowed []string // the directories below which paths may be created
+	// AsRoot are those of Allowed in which containers may act as the node's root anyway.
+	AsRoot []string
 
 	mu      sync.Mutex      // guards mounted
 	mounted map[string]bool // nil until Record has been read
@@ -105,6 +107,9 @@ func (c *Creator) checkMissing(path, top string) error {
 	if !IsWithin(filepath.Dir(top), c.Allowed) {
 		return errors.New("the directory that the node allows does not exist either")
 	}
+	if !IsWithin(filepath.Dir(top), c.AsRoot) && mayConfigureMachine(path, top) {
+		return errors.New("the operating system or a user's programs may take their settings from that place")
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.load(); err != nil {
@@ -118,6 +123,17 @@ func (c *Creator) checkMissing(path, top string) error {
 		}
 	}
 	return nil
+}
+
+// systemDirs have the programs and settings of a machine.
+var systemDirs = []string{"/boot", "/etc", "/nix", "/root", "/run", "/snap", "/usr", "/var"}
+
+// mayConfigureMachine reports whether owning a new directory could give a service the rights of others. An owner who allows /etc
+// for reading must not thereby give away /etc/systemd/system/ssh.service.d. top is the first directory of the path that is missing.
+func mayConfigureMachine(path, top string) bool {
+	m := rights.Mount{From: rights.CanonicalPath(path)}
+	mayBeReadAtLogin := strings.Contains(path, "/.") || strings.Contains(path+"/", "/bin/") // as ~/.config and ~/bin are
+	return mayBeReadAtLogin || filepath.Dir(top) == "/" || m.Within(systemDirs...) && !m.Within("/var/www", "/var/tmp")
 }
 
 // Create makes a directory unless it exists. Missing directories above it belong to root, as under Docker.

@@ -1,0 +1,143 @@
+package compose
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	withFile     = web + "    volumes: ['./app.conf:/app.conf']\n"
+	otherService = "services: {idle: {image: web}}"
+)
+
+func (c site) layer() string { return c.Instance("web").LastingLayer() }
+
+// restart restarts web, and returns why the old instance had to stop first.
+func (c site) restart() string {
+	c.t.Helper()
+	old := c.Instance("web")
+	p, diags := plan.Restarting(config.ParseKnown, c.S, c.Intent(c.S.Systems.At("default").Intent), plan.Restart{Services: []string{"web"}})
+	if diags.HasErrors() {
+		c.t.Fatal(diags)
+	}
+	in := c.Intent(c.S.Systems.At("default").Intent)
+	c.Must(p.Commands(plan.Draft{ID: "restart", Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, At: modeltest.Epoch})...)
+	c.Settle()
+	if c.Instance("web").Key == old.Key {
+		c.t.Fatal("web was not restarted")
+	}
+	return state.WhyAlone(c.Instance("web").InstanceSpec, old.InstanceSpec)
+}
+
+func TestWhichFilesAreWritableCopies(t *testing.T) {
+	t.Parallel()
+	for mount, want := range map[string]string{
+		"./app.conf:/a": "writable = true", "./key.pem:/a": "writable = true",
+		"./app.conf:/a:ro": "!writable", "./app.conf:/a:rw": "!writable", "./app.db:/a": "!writable",
+	} {
+		project := load(t, web+"    volumes: ['"+mount+"']", files{"app.conf": "x", "app.db": "x", "key.pem": "-----BEGIN PRIVATE KEY-----"})
+		has(t, project.Translate(nil), "!writable") // the cluster is of an earlier release
+		project.WritableFiles = true
+		has(t, project.Translate(nil), want)
+	}
+}
+
+func TestLayerLastsUntilTheContainerIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.run(withFile)
+	first := c.layer()
+	if why := c.restart(); first == "" || c.layer() != first || why == "" {
+		t.Errorf("a restart changes the layer %q to %q, and stops first because %q", first, c.layer(), why)
+	}
+	if _, err := c.deployWith("default", withFile, plan.DeployOptions{Recreate: []string{"web"}}); err != nil {
+		t.Fatal(err)
+	}
+	node := c.Instance("web").Node
+	if !plan.KeepsUnusedLayer(c.S, node, "default", "web") {
+		t.Error("the old layer ends although the deployment may still fail")
+	}
+	c.Settle()
+	recreated := c.layer()
+	if p := c.run(withFile); recreated == first || len(p.Added) > 0 || plan.KeepsUnusedLayer(c.S, node, "default", "web") {
+		t.Errorf("--force-recreate changes the layer %q to %q, and the next deployment adds %v", first, recreated, p.Added)
+	}
+	if c.run(withFile + "    user: '5'"); c.layer() == recreated {
+		t.Error("a changed container has the old layer")
+	}
+	if c.run(otherService); plan.KeepsUnusedLayer(c.S, node, "default", "web") {
+		t.Error("a removed service keeps its layer")
+	}
+}
+
+func TestLayerOutlastsTheAbsenceOfItsNode(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.run(withFile + pinned("n2"))
+	before := c.layer()
+	c.Fenced("n2")
+	c.Decide()
+	c.Up("n2")
+	if !plan.KeepsUnusedLayer(c.S, "id-n2", "default", "web") && len(c.S.ServiceInstances("default", "web")) == 0 {
+		t.Error("the layer of a waiting service ends")
+	}
+	if c.comesTo("web@n2"); c.layer() != before {
+		t.Errorf("the layer %q became %q", before, c.layer())
+	}
+}
+
+func TestContainerOfAnEarlierReleaseStaysAsItIs(t *testing.T) {
+	t.Parallel()
+	c := newSiteOfVersion(t, state.SidecarVersion-1)
+	yaml := strings.Replace(withFile, "']", "', '/srv/data:/data']", 1) + "    x-isonomia: {shared_paths: /srv}\n"
+	c.run(yaml)
+	c.Upgrade()
+	isAsBefore := func(after string) {
+		t.Helper()
+		if r := c.Instance("web"); r.Spec.Launch.Container.Layer != "" || len(r.Spec.Launch.WritableFiles())+len(r.NewPaths) > 0 {
+			t.Fatalf("after %s: %+v", after, r)
+		}
+	}
+	if p := c.run(yaml); len(p.Added) > 0 {
+		t.Fatalf("the unchanged file adds %v", p.Added)
+	}
+	c.restart()
+	isAsBefore("a restart")
+	c.Fenced(c.nodeOf("web"))
+	c.Decide()
+	c.Settle()
+	isAsBefore("a failover")
+	c.run(otherService)
+	c.run(yaml)
+	isAsBefore("down and up")
+	p := c.run(yaml + "    user: '5'")
+	if c.layer() == "" || len(c.Instance("web").Spec.Launch.WritableFiles()) != 1 || !strings.Contains(strings.Join(p.Warnings, " "), "/.dockerenv") {
+		t.Errorf("a changed service is %+v, with the warnings %q", c.Instance("web").Spec.Launch, p.Warnings)
+	}
+}
+
+func TestWhichPathsMayBeCreated(t *testing.T) {
+	t.Parallel()
+	for mounts, want := range map[string][]string{
+		"['/srv/a/b:/b', '/srv/a:/a:ro', '/run/dbus:/d']":                                          {"/srv/a", "/srv/a/b"},
+		"[{type: bind, source: /srv/a, target: /a}]":                                               {"/srv/a"},
+		"[{type: bind, source: /srv/a, target: /a, bind: {create_host_path: false}}]":              nil,
+		"['data:/data']\nvolumes: {data: {driver_opts: {type: none, o: bind, device: /srv/data}}}": nil,
+	} {
+		c := newSite(t)
+		if c.run(web + "    volumes: " + mounts); !slices.Equal(c.Instance("web").NewPaths, want) {
+			t.Errorf("%s may create %q", mounts, c.Instance("web").NewPaths)
+		}
+	}
+	c := newSite(t)
+	c.run(writer + pinned("n1"))
+	if c.run(writer + pinned("n2")); len(c.Instance("web").NewPaths) > 0 {
+		t.Error("a service may start with an empty directory on another node")
+	}
+}

@@ -1,0 +1,72 @@
+package hostpath
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	err := cmp.Or(os.Mkdir(root+"/var", 0o755), os.Mkdir(root+"/sbin", 0o755), os.Symlink("usr/lib", root+"/lib"), os.Symlink("../run", root+"/var/run"),
+		os.Symlink("/etc", root+"/var/lock"), os.Symlink("/usr/lib", root+"/srv"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{"/lib/modules": "/usr/lib/modules", "/var/run": "/run", "/var/lock/a": "/var/lock/a", "/sbin/a": "/sbin/a", "/srv/a": "/srv/a"} {
+		if got := resolveBelow(root, path); got != want {
+			t.Errorf("%s is resolved to %s, want %s", path, got, want)
+		}
+	}
+}
+
+func TestOnlyNewPathsAreCreated(t *testing.T) {
+	t.Parallel()
+	root, outside := t.TempDir(), t.TempDir()
+	if err := cmp.Or(os.MkdirAll(root+"/apps/present", 0o755), os.Symlink(outside, root+"/apps/link"), os.WriteFile(root+"/apps/file", nil, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	open := func() *Creator {
+		return &Creator{Record: root + "/record", Allowed: []string{root + "/apps", root + "/absent"}, AsRoot: []string{root}}
+	}
+	if err := open().NoteMounted("/", root+"/apps/gone/data", root+"/apps/present"); err != nil {
+		t.Fatal(err)
+	}
+	ids := IDs{os.Geteuid(), os.Getegid()}
+	if ids.UID == 0 {
+		ids = IDs{1234, 5678}
+	}
+	for path, refusal := range map[string]string{
+		"apps/wiki/config": "", "apps/present/more": "",
+		"apps/gone/data": "has used", "apps/gone": "has used", "apps/gone/data/more": "has used",
+		"apps/link/a": "symbolic links", "apps/file/a": "not a directory", "absent/a": "does not exist either", "elsewhere": "does not exist either",
+	} {
+		path = filepath.Join(root, path)
+		checked, created := open().Check(path), open().Create(path, Owner{ids, ids})
+		var st syscall.Stat_t
+		missing := syscall.Stat(path, &st)
+		switch {
+		case refusal == "" && (cmp.Or(checked, created, missing) != nil || IDs{int(st.Uid), int(st.Gid)} != ids):
+			t.Errorf("%s: %v, %v, %v, owner %d:%d", path, checked, created, missing, st.Uid, st.Gid)
+		case refusal != "" && (checked == nil || created == nil || missing == nil || !strings.Contains(created.Error(), refusal)):
+			t.Errorf("%s: %v, %v, want %q", path, checked, created, refusal)
+		}
+	}
+}
+
+func TestNoSettingsOfTheMachineAreCreated(t *testing.T) {
+	t.Parallel()
+	c := &Creator{Record: t.TempDir() + "/record", Allowed: []string{"/"}}
+	for _, path := range []string{"/etc/absent.service.d", "/lib/absent", "/var/absent/a", "/absent", "/tmp/absent/.config", "/tmp/absent/bin"} {
+		if err := c.Check(path); err == nil || !strings.Contains(err.Error(), "settings") {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	if err := c.Check("/tmp/absent/config"); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,46 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestContainerKeepsItsFiles_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	c := real(t, 1, WithAgentArgs("--allow-owners", "/tmp/site"))
+	n := c.Node(0)
+	onNode := func(script string) Result { return n.Exec(t.Context(), "/bin/sh", "-ec", script) }
+	deployed(t, onNode("mkdir -p -m 777 /tmp/site /tmp/outside"))
+	shop := newComposeProject(t, n, "shop")
+	services := composeService("blog", "nodes: n1", `volumes: ["./notes.txt:/notes", "/tmp/site/blog/config:/config"]`)
+	says(t, shop.up(services), ExitDone, "will be created")
+
+	shop.prints("blog", "echo kept >/note; busybox chown 33 /note /notes; echo more >>/notes; touch /config/a; busybox ls /.dockerenv", "/.dockerenv")
+	shop.prints("blog", "for f in /etc/hosts /etc/resolv.conf /etc/hostname /.dockerenv; do busybox ln -sf /tmp/outside/file $f; done", "")
+	says(t, shop.cli("status"), ExitDone, "/notes is not protected")
+	deployed(t, shop.cli("restart", "blog"))
+	shop.prints("blog", "cat /note /notes; busybox stat -c %u /note /notes", "kept first more 33 33")
+	deployed(t, onNode("test ! -e /tmp/outside/file"))
+
+	hasLayer := func() bool {
+		return strings.Contains(cli(t, n, "df", "--json").Stdout, `"layer"`)
+	}
+	if !hasLayer() {
+		t.Error("df does not count the layer")
+	}
+	deployed(t, shop.up(services, "--force-recreate"))
+	shop.prints("blog", "test ! -e /note && cat /notes", "first")
+	deployed(t, shop.cli("undeploy", "--yes"))
+	Await(t, "the end of the layers", smokeTimeout, func() error {
+		if hasLayer() {
+			return fmt.Errorf("df still shows a layer on %s", n.Address())
+		}
+		return nil
+	})
+
+	deployed(t, onNode("rm -r /tmp/site/blog"))
+	says(t, shop.up(services), ExitFailed, "has used /tmp/site/blog/config before")
+}
