@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -76,10 +77,13 @@ func hasData(r state.InstanceSpec) bool {
 	return r.Managed || len(r.Spec.Launch.Writes()) > 0 || slices.ContainsFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Own != "" })
 }
 
-// containerIdentity returns those parts of an instance whose change replaces its container.
+// containerIdentity returns those parts of an instance whose change replaces its container. The numbers that the cluster
+// assigns are not among them: a service that comes back may get others.
 func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
 	spec := r.Spec
 	spec.Restarted, spec.Host, spec.Timeline, spec.Launch.Container.Layer = 0, "", "", ""
+	spec.UID, spec.IDs, spec.Ports = 0, nil, maps.Clone(spec.Ports)
+	maps.DeleteFunc(spec.Ports, func(name string, _ int) bool { return spec.Scopes[name] != state.PortFixed })
 	return state.InstanceSpec{Spec: spec, Needs: r.Needs, Index: r.Index}
 }
 

@@ -348,7 +348,7 @@ type InstanceSpec struct {
 	Carrier string `cbor:"53,keyasint,omitempty" json:",omitempty"`
 	// NewPaths are the paths of its node that the instance may create, because no service of its system has used them.
 	// They are not in the key. Since Version 24.
-	NewPaths []string `cbor:"51,keyasint,omitempty" json:",omitempty"`
+	NewPaths []string `cbor:"54,keyasint,omitempty" json:",omitempty"`
 	// Mirrored says that the instance is a mirror, lies on it, or works on files that do: see mirror.go. Since Version 19.
 	Mirrored bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
 }
