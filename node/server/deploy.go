@@ -166,7 +166,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	plan.NameImages(ParseModel, s, u.plan.Changes, in, state.Intent{System: system, Source: d.Source, Packages: d.Packages})
-	sameText := maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) && maps.Equal(in.Packages, d.Packages) &&
+	sameText := (maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) || plan.IsSameTranslation(in.Source, d.Source)) && maps.Equal(in.Packages, d.Packages) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
 	if !u.same {

@@ -107,6 +107,9 @@ func TestContainerOfAnEarlierReleaseStaysAsItIs(t *testing.T) {
 	if p := c.run(yaml); len(p.Added) > 0 {
 		t.Fatalf("the unchanged file adds %v", p.Added)
 	}
+	if before, now := c.Intent(1).Source, c.Intent(2).Source; !plan.IsSameTranslation(before, now) {
+		t.Errorf("the unchanged file counts as a change:\n%s\n%s", before.Files[ModelFile], now.Files[ModelFile])
+	}
 	c.restart()
 	isAsBefore("a restart")
 	c.Fenced(c.nodeOf("web"))
