@@ -46,8 +46,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	case here.Link:
 		return PathProblem{Text: where + " contains a symbolic link", Hint: "Run realpath on that node, and mount the path that it prints.", Fatal: true}
 	}
-	isNew := slices.Contains(u.Instance.NewPaths, u.From)
-	willBeCreated := isNew && here.Creatable
+	willBeCreated := here.Creatable && slices.Contains(u.Instance.NewPaths, u.From)
 	for _, id := range slices.Concat(u.Former, u.Choices) {
 		there, answered := facts[id]
 		if mayHaveData := there.HasData || !answered && slices.Contains(u.Former, id); mayHaveData && !here.HasData && !p.mayCreate(u) {
@@ -61,7 +60,7 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	}
 	if here.Missing {
 		text := fmt.Sprintf("%s, which %s mounts, does not exist", where, service)
-		if isNew && here.WhyNotCreatable != "" {
+		if here.WhyNotCreatable != "" {
 			text += ", and is not created because " + here.WhyNotCreatable
 		}
 		return PathProblem{Text: text, Hint: "Create the path on that node, or mount the disk that contains it.", Fatal: !p.mayCreate(u)}
