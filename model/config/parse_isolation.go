@@ -26,9 +26,10 @@ const (
 )
 
 var (
-	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths"}
-	ulimitNames   = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
-	tmpfsOptions  = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
+	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths",
+		"devices", "privileged", "seccomp", "host_network", "network_of"}
+	ulimitNames  = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
+	tmpfsOptions = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
 	// ownSysctls are the prefixes of the settings that the kernel keeps for each namespace.
 	ownSysctls = []string{"net.", "fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm"}
 )

@@ -43,7 +43,8 @@ type serviceDecl struct {
 	ids         []located
 	aliases     []located
 	networks    []located
-	builtWith   []step // packages that its build names
+	networkOf   located // the owner of its network
+	builtWith   []step  // packages that its build names
 
 	restartAt      hcl.Range
 	healthDisabled bool
@@ -516,6 +517,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.containerRun(d, c)
 	p.nodePaths(d, c)
 	p.createPaths(d, c)
+	p.containerAccess(d, c)
 	p.read.supervision(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")

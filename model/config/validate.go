@@ -28,6 +28,7 @@ func (p *parser) validate() {
 	checkPackages(p)
 	checkIDs(p)
 	p.checkAliases()
+	p.shareNetworks()
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		p.checkLinks(d)

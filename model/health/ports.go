@@ -151,7 +151,7 @@ const (
 
 // PortRuleOf returns the rule for an instance. A rollback or a recovery is a way out, which no port may block.
 func PortRuleOf(s *state.State, r state.Instance) PortRule {
-	if !r.Spec.Launch.Container.Enabled || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
+	if c := r.Spec.Launch.Container; !c.Enabled || c.SharesNetwork() || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
 		return PortsIgnored
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)

@@ -757,5 +757,7 @@ func (c *composer) exclusive(s *config.Service, node string) bool {
 	if s.State != nil && s.State.Managed {
 		return true
 	}
-	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return !u.closed && !u.reads && c.instance(u.target.Name, node).Exclusive })
+	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool {
+		return !u.closed && !u.reads && !u.network && c.instance(u.target.Name, node).Exclusive
+	})
 }

@@ -29,12 +29,16 @@ type localUse struct {
 	closed          bool // it reads no local output, but the address of a closed port: see closedUses
 	reads           bool // it mounts a volume, and cannot change it
 	path            bool // both mount one path of the node
+	network         bool // it runs in the network namespace of the target
 	at              hcl.Range
 }
 
 func (u localUse) String() string {
 	if u.closed {
 		return "a closed port"
+	}
+	if u.network {
+		return "the network"
 	}
 	if u.target.Type == types.Volume || u.target.IsMirror() || u.path {
 		return "the data"
@@ -50,6 +54,9 @@ func (u localUse) wayOut() string {
 	if u.closed {
 		return `set expose = "public" on the port. A closed port is one that accepts connections only from inside the cluster.`
 	}
+	if u.network {
+		return "give each service a network of its own."
+	}
 	if u.target.IsMirror() {
 		return "remove the setting mirror, because all mirrored data of a system must be on the same node."
 	}
@@ -64,6 +71,9 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 	out := volumeUses(named, s)
 	if host := named[s.Container]; host != nil {
 		out = append(out, localUse{service: s, target: host, at: s.Range})
+	}
+	if owner := named[networkOwnerOf(s)]; owner != nil {
+		out = append(out, localUse{service: s, target: owner, network: true, at: s.Range})
 	}
 	if disk := named[state.MirrorService]; s.OnMirror() && disk != nil {
 		out = append(out, localUse{service: s, target: disk, at: s.Range})

@@ -159,6 +159,8 @@ func (u Use) overlaps(theirs Use) bool {
 		// A monitoring system that reads the whole machine does not own it.
 		isObserver := theirs.Name == "/" || isWithin(theirs.Name, publicPaths...) && (theirs.ReadOnly || u.ReadOnly)
 		return !isObserver && (isWithin(u.Name, theirs.Name) || isWithin(theirs.Name, u.Name))
+	case UseDevice:
+		return isWithin(u.Name, theirs.Name) || isWithin(theirs.Name, u.Name)
 	case UseHost:
 		return u.Name == theirs.Name || state.Wildcard(u.Name) == theirs.Name || state.Wildcard(theirs.Name) == u.Name
 	case UseAccount:
@@ -183,6 +185,14 @@ func reachesAll(s *state.State, u Use, own []Use) string {
 		return "has full control of a node"
 	case u.Kind == UseCapability && u.Name != harmlessCapability:
 		return "applies to the whole node, because the service is not a container"
+	case u.Kind == UseMode && u.Name == modeHostNetwork:
+		return "reaches the node's own servers, and can take the ports of any system"
+	case u.Kind == UseMode && u.Name == modePrivileged:
+		return "gives all devices that a node allows, and exposes more of the kernel that all systems share"
+	case u.Kind == UseMode:
+		return "exposes more of the kernel that all systems share"
+	case u.Kind == UseDevice && rights.IsDiskOrMemory(u.Name):
+		return "gives access to a disk or to memory, which may have the data of any system"
 	case u.Kind == UseUserID:
 		return "may belong to an account of a node, or to a user inside a container"
 	case u.Kind == UseSocket:

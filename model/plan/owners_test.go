@@ -24,7 +24,7 @@ func newAgency(t *testing.T, bob string) agency {
 	c := agency{newPGCluster(t, 2).Cluster, t}
 	c.Image = strings.Repeat("ab", 32)
 	c.Announce(state.AttrRuntime, "runc", "n1", "n2")
-	c.Announce(state.AttrAllows, "/run/bob,upstream:nas.lan,upstream:127.0.0.1,upstream:10.0.0.0/24", "n1", "n2")
+	c.Announce(state.AttrAllows, "/run/bob,device:/dev/dri,device:/dev/fuse,device:/dev/sda,host-network,privileged,upstream:nas.lan,upstream:127.0.0.1,upstream:10.0.0.0/24", "n1", "n2")
 	c.Must(state.SetSecret{System: "default", Name: "s", Version: state.SecretVersion{Number: 1, Box: []byte("box")}})
 	c.deployAs("bob", state.KindDeploy, bob)
 	return c
@@ -117,6 +117,15 @@ var sharingRules = map[string][]sharingCase{
 		{"", withHostPath("/etc/passwd:/m"), "all"},
 		{"", withHostPath("/proc:/host/proc:ro"), "all"},
 	},
+	"run.devices": {
+		{containerWith("", `devices = ["/dev/dri"]`), containerWith("", `devices = ["/dev/dri/card0:r"]`), "bob"},
+		{containerWith("", `devices = ["/dev/dri"]`), containerWith("", `devices = ["/dev/fuse"]`), ""},
+		{containerWith("", `devices = ["/dev/net/tun"]`), containerWith("", `devices = ["/dev/net/tun"]`), ""},
+		{"", containerWith("", `devices = ["/dev/sda"]`), "all"},
+	},
+	"run.privileged":   {{"", containerWith("", `privileged = true`), "all"}},
+	"run.seccomp":      {{"", containerWith("", `seccomp = false`), "all"}},
+	"run.host_network": {{"", containerWith("", `host_network = true`), "all"}},
 	"run.user": {
 		{programWith("", `user = "www-data"`), programWith("", `user = "www-data"`), "bob"},
 		{programWith("", `user = "www-data"`), programWith("", `user = "mail"`), ""},
@@ -184,7 +193,8 @@ var otherRules = map[string]string{
 	"run.shared_paths run.path_owners run.create_paths":                "it only qualifies a mount",
 	"run.tmp": "the service's own user gets only what every user of the machine gets",
 	"port.assign port.publish ids.private ids.nodes ids.assigned": "State reserves each number for one service; TestFormerPortBelongsToItsSystem covers the rest",
-	"port.allow": "it gives other systems access, and takes none",
+	"run.network_of": "it names a service of the same system",
+	"port.allow":     "it gives other systems access, and takes none",
 	"health.host health.http ingress.redirect ingress.upstream_name ingress.allow ingress.trusted_proxies ingress.maintenance_allow": "the value is sent or compared, and nothing connects to it",
 	"ingress.floating_addresses ingress.dns_hook dns.hook":                                                                           "an admin lists the systems that may use it",
 	"dns.server": "the cluster sends only DNS messages, with the system's own key",

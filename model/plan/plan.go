@@ -394,6 +394,9 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("the user ids that the container uses in mounted host paths changed")
 		x.Launch.Container.NodeOwners = y.Launch.Container.NodeOwners
 	}
+	for _, reason := range accessChanges(&x.Launch.Container, y.Launch.Container) {
+		add("%s", reason)
+	}
 	if a.Mirrored != b.Mirrored {
 		add("mirror changed to %v", b.Mirrored)
 		x.Launch.Binds = mirroredBinds(x.Launch.Binds)

@@ -19,7 +19,7 @@ func asks(s *config.Service) (a rights.Asked, ok bool) {
 		spec.User, spec.Launch = s.Run.User, s.Run.Launch
 	}
 	a = rights.Of(spec)
-	return a, a.Root || len(a.Capabilities)+len(a.Mounts) > 0
+	return a, a.Root || a.HostNetwork || a.Privileged || len(a.Capabilities)+len(a.Mounts)+len(a.Devices) > 0
 }
 
 // deniedRights returns why a node does not give a service the rights that it asks for; "" if it does. A service keeps the rights
@@ -85,7 +85,7 @@ func (p *Plan) tellRights(s *state.State) []string {
 			out = append(out, fmt.Sprintf("%s %s on %s", service, asked[service].Gains(), nodes))
 		}
 	}
-	return out
+	return append(out, p.tellContainerAccess(s)...)
 }
 
 // limitOfTasks is what state.AttrLimits calls the limit on processes and threads.

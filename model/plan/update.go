@@ -45,10 +45,14 @@ func (c *composer) asBefore(r *state.InstanceSpec) bool {
 
 // forUpdates prepares r for updates without downtime: it sets floating ports, dependencies by place, and Update.
 func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
-	r.DependsOn = namesOf(deps, placeOf)
+	r.DependsOn = namesOf(deps, func(d state.InstanceSpec) string { return dependencyEntry(s, d) })
 	c.float(s, r)
 	u := state.Update{StopFirst: s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0}
+	u.StopFirst = u.StopFirst || r.Spec.Launch.Container.SharesNetwork() || s.Update.Order == "" && holdsDevice(r.Spec)
 	u.NoCompare = s.Update.NoCompare && c.in.State.Version >= state.VisitVersion
+	if r.Spec.Launch.Container.HasNeighbours { // they may serve its ports, and start only after its trial
+		u.NoCompare = true
+	}
 	if s.Update.AtOnce > 1 {
 		u.AtOnce = s.Update.AtOnce
 	}
@@ -108,8 +112,8 @@ func placeOf(d state.InstanceSpec) string {
 // float lets a process listen on ports that its node chooses at each start. The program must get all its port numbers
 // from the model, unmodified. Otherwise it binds the reserved numbers itself.
 func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
-	if s.IsContainer() { // it has all numbers to itself
-		r.Spec.Floating = len(s.Ports) > 0
+	if s.IsContainer() { // behind a gateway, it has all numbers to itself
+		r.Spec.Floating = len(s.Ports) > 0 && r.Spec.Launch.Container.HasGateway()
 		return
 	}
 	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) || c.bindsItself(*r) {

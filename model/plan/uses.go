@@ -30,6 +30,8 @@ const (
 	UseUpstream   UseKind = "the upstream server"
 	UseLogin      UseKind = "the forward_auth server"
 	UsePort       UseKind = "the port"
+	UseDevice     UseKind = "the device"
+	UseMode       UseKind = "the container setting"
 	// UseSetting is a setting that names a path, a socket or an account, and whose value is not known for every node.
 	UseSetting UseKind = "the computed value of"
 )
@@ -49,6 +51,9 @@ func (u Use) includes(other Use) bool {
 	if u.isMount() && other.isMount() {
 		return isWithin(other.Name, u.Name) && (other.ReadOnly || !u.ReadOnly)
 	}
+	if u.Kind == UseDevice && other.Kind == UseDevice {
+		return isWithin(other.Name, u.Name)
+	}
 	return u == other
 }
 
@@ -57,6 +62,13 @@ func (u Use) isMount() bool { return u.Kind == UsePath && !u.IsLink }
 func isWithin(name string, dirs ...string) bool { return rights.Mount{From: name}.Within(dirs...) }
 
 const rootAccount = "root"
+
+// Names of UseMode.
+const (
+	modeHostNetwork = "host_network"
+	modePrivileged  = "privileged"
+	modeNoSeccomp   = "seccomp = false"
+)
 
 // serverSettings are the settings with which a type of database reaches a server that Isonomia does not run.
 var serverSettings = map[string]struct{ account, socket types.Setting }{
@@ -99,6 +111,17 @@ func usesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 	}
 	for _, name := range asked.Capabilities {
 		add(UseCapability, name)
+	}
+	for _, name := range asked.Devices {
+		add(UseDevice, name)
+	}
+	if asked.HostNetwork {
+		add(UseMode, modeHostNetwork)
+	}
+	if spec.Launch.Container.Privileged {
+		add(UseMode, modePrivileged)
+	} else if asked.Privileged {
+		add(UseMode, modeNoSeccomp)
 	}
 	if asked.Root {
 		add(UseAccount, rootAccount)

@@ -168,7 +168,7 @@ func (c *composer) follow(s *config.Service, r *state.InstanceSpec, deps []state
 		if slices.Contains(follower.Follows, d.Service) {
 			return d.Place()
 		}
-		return placeOf(d)
+		return dependencyEntry(s, d)
 	})
 	wanted, other := follower, *r
 	if !c.redirects(r.Node) || r.IsJob() {

@@ -66,6 +66,9 @@ type Asked struct {
 	Mounts       []Mount
 	Link         string   // where the agent makes a link to the service's files
 	Owners       []string // paths in which a container acts with the machine's user ids, root's among them
+	Devices      []string // paths on the node, without TunDevice
+	HostNetwork  bool
+	Privileged   bool // also for a container that only runs without a seccomp filter
 }
 
 // Of returns what an instance asks for.
@@ -85,7 +88,7 @@ func Of(s state.Spec) Asked {
 	case types.Package:
 		a.Link = types.PackageTargetDir.In(s.Settings)
 	}
-	return a
+	return a.ofContainer(s.Launch.Container)
 }
 
 // Without returns the rights that are asked for in addition to those that a service has.
@@ -97,6 +100,9 @@ func (a Asked) Without(has Asked) Asked {
 	a.Capabilities = without(a.Capabilities, has.Capabilities)
 	a.Mounts = without(a.Mounts, has.Mounts)
 	a.Owners = without(a.Owners, has.Owners)
+	a.Devices = without(a.Devices, has.Devices)
+	a.HostNetwork = a.HostNetwork && !has.HostNetwork
+	a.Privileged = a.Privileged && !has.Privileged
 	return a
 }
 
@@ -125,17 +131,20 @@ func (a Asked) Gains() string {
 
 // Allowed is what the configuration of a node lets services have.
 type Allowed struct {
-	Root         bool     // implies all other rights but Upstreams
+	Root         bool     // implies Capabilities, Paths and Owners
 	Capabilities []string // as Capability reads them
 	Paths        []string // absolute directories, with all below them
 	Owners       []string // the same, for mounts only, where containers may also have the machine's user ids
 	Upstreams    []string // servers outside the systems to which the ingress may lead: see parseUpstreams
+	Devices      []string // device files, and directories with all devices in them
+	HostNetwork  bool
+	Privileged   bool
 }
 
 // LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
 var LinkDirs = []string{"/opt", "/srv", "/var/www"}
 
-// Check returns an error if a capability, a path or an upstream is invalid.
+// Check returns an error if a capability, a path, an upstream or a device is invalid.
 func (l Allowed) Check() error {
 	for _, c := range l.Capabilities {
 		if _, ok := Capability(c); !ok {
@@ -157,7 +166,7 @@ func (l Allowed) Check() error {
 			return fmt.Errorf("--allow-upstream: %q is not a host name, address or network; examples are nas.lan:5001, 192.168.1.7 and 192.168.1.0/24", text)
 		}
 	}
-	return nil
+	return l.checkDevices()
 }
 
 // ownersPrefix marks Allowed.Owners in the attribute.
@@ -169,7 +178,7 @@ func (l Allowed) Announce(attributes map[string]string) {
 	if l.Root {
 		attributes[state.AttrRoot] = "yes"
 	}
-	items := slices.Concat(l.Capabilities, l.Paths)
+	items := slices.Concat(l.Capabilities, l.Paths, l.containerItems())
 	for _, dir := range l.Owners {
 		items = append(items, ownersPrefix+dir)
 	}
@@ -179,7 +188,7 @@ func (l Allowed) Announce(attributes map[string]string) {
 	attributes[state.AttrAllows] = cmp.Or(strings.Join(items, ","), state.None)
 }
 
-// Announced returns what the attributes of a node allow. Releases that announce nothing allow everything.
+// Announced returns what the attributes of a node allow. Releases that announce nothing allow Root.
 func Announced(attributes map[string]string) Allowed {
 	l := Allowed{Root: attributes[state.AttrRoot] != "no"}
 	for item := range strings.SplitSeq(attributes[state.AttrAllows], ",") {
@@ -189,6 +198,12 @@ func Announced(attributes map[string]string) Allowed {
 			l.Owners = append(l.Owners, dir)
 		} else if text, ok := strings.CutPrefix(item, upstreamPrefix); ok {
 			l.Upstreams = append(l.Upstreams, text)
+		} else if name, ok := strings.CutPrefix(item, devicePrefix); ok {
+			l.Devices = append(l.Devices, name)
+		} else if item == hostNetworkItem {
+			l.HostNetwork = true
+		} else if item == privilegedItem {
+			l.Privileged = true
 		} else if name, ok := Capability(item); ok {
 			l.Capabilities = append(l.Capabilities, name)
 		}
@@ -199,8 +214,8 @@ func Announced(attributes map[string]string) Allowed {
 // Refusal says what the node does not allow, with the flag that would allow it; "" if it allows all that is asked.
 // The text follows the node's name in a sentence.
 func (l Allowed) Refusal(a Asked) string {
-	if l.Root {
-		return ""
+	if why := l.containerRefusal(a); why != "" || l.Root {
+		return why
 	}
 	if a.Root {
 		return "does not allow services to run as root (isonomia agent --allow-root)"

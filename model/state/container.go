@@ -56,4 +56,27 @@ type Container struct {
 	// Layer names its writable layer: instances with the same name are one container that was restarted. It is "" for a container
 	// that was deployed before Version 24, which has no /.dockerenv and loses its files at each restart.
 	Layer string `cbor:"50,keyasint,omitempty" json:"layer,omitempty"`
+
+	// The next six fields exist since SidecarVersion.
+
+	// Devices lists devices of the node, each with its path in the container and the access: "/dev/ttyUSB0:/dev/zigbee:rw".
+	Devices string `cbor:"55,keyasint,omitempty" json:"devices,omitempty"`
+	// Privileged gives the container all capabilities in its user namespace, and all devices that its node allows. It implies NoSeccomp.
+	Privileged bool `cbor:"56,keyasint,omitempty" json:"privileged,omitempty"`
+	// NoSeccomp turns the filter for system calls off.
+	NoSeccomp bool `cbor:"57,keyasint,omitempty" json:"no_seccomp,omitempty"`
+	// HostNetwork leaves the container in the network namespace of its node.
+	HostNetwork bool `cbor:"58,keyasint,omitempty" json:"host_network,omitempty"`
+	// NetworkOf names the service in whose user and network namespaces the container runs. That service is the network's owner,
+	// and this container is its neighbour.
+	NetworkOf string `cbor:"59,keyasint,omitempty" json:"network_of,omitempty"`
+	// HasNeighbours says that the NetworkOf of another service names this one.
+	HasNeighbours bool `cbor:"60,keyasint,omitempty" json:"has_neighbours,omitempty"`
 }
+
+// HasGateway reports whether the service is a container whose connections pass a gateway of the keeper.
+func (c Container) HasGateway() bool { return c.Enabled && !c.HostNetwork }
+
+// SharesNetwork reports whether the programs of other services, or of the node, listen in the container's network namespace.
+// An open or a closed port then says nothing about the container.
+func (c Container) SharesNetwork() bool { return c.HostNetwork || c.NetworkOf != "" || c.HasNeighbours }

@@ -128,6 +128,10 @@ func WhyAlone(r, o InstanceSpec) string {
 		return "only one may run"
 	case r.Update == nil:
 		return "its type works like that"
+	case r.Spec.Launch.Container.SharesNetwork() && r.Update.StopFirst:
+		return "it shares its network"
+	case r.Spec.Launch.Container.Devices != "" && r.Update.StopFirst:
+		return "it has a device"
 	case r.WritesAlone():
 		return "it has a writable mount"
 	case r.Update.StopFirst:

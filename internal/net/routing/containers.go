@@ -44,7 +44,8 @@ func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 	return slot, port, b[13] != 0 && port != 0 && slot.Address(port) == at.Unmap()
 }
 
-func isContainer(r *state.Instance) bool { return r.Spec.Launch.Container.Enabled }
+// isContainer is false for a container on the host network, whose ports are reached like those of a process.
+func isContainer(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
 // addAnyPort leads the undeclared ports of a name to its containers.
 func (b *builder) addAnyPort(name Name, containers []*state.Instance) {

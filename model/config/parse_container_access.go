@@ -1,0 +1,130 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// containerAccess reads the devices and privileges of a container, and whose network it uses.
+func (p *parser) containerAccess(d *serviceDecl, c content) {
+	if !d.isContainer { // containerRun has refused the attributes
+		return
+	}
+	container := &d.Run.Launch.Container
+	container.Devices = p.read.eachLine(p.sidecarAttribute(c.has("devices")), p.read.device)
+	container.Privileged = p.read.boolOf(p.sidecarAttribute(c.has("privileged")), false)
+	container.NoSeccomp = !p.read.boolOf(p.sidecarAttribute(c.has("seccomp")), true)
+	container.HostNetwork = p.read.boolOf(p.sidecarAttribute(c.has("host_network")), false)
+	if name, ok := p.read.stringOf(p.sidecarAttribute(c.has("network_of")), "vpn"); ok {
+		container.NetworkOf = name
+		d.networkOf = located{name, c.has("network_of").expr.Range()}
+	}
+	targets := map[string]bool{}
+	for _, device := range rights.Devices(*container) {
+		if targets[device.At] {
+			p.rep.fail(c.has("devices").nameAt, "Remove one of the two devices, or change its path in the container.", "service %q has two devices at %s", d.Name, device.At)
+		}
+		targets[device.At] = true
+	}
+}
+
+func (r *reader) device(x located) string {
+	device, ok := rights.ParseDevice(x.text)
+	if !ok {
+		r.rep.fail(x.at, `Write a path below /dev, such as "/dev/dri". A path in the container and the access may follow: "/dev/ttyUSB0:/dev/zigbee:rw".`, "%.80q cannot be a device", x.text)
+	}
+	return device.String()
+}
+
+// shareNetworks checks the containers that have no network of their own, and ties each neighbour to the owner of its network.
+func (p *parser) shareNetworks() {
+	for _, s := range p.model.Services {
+		d := p.services[s.Name]
+		if d.networkOf.text != "" {
+			p.joinOwner(d)
+		}
+		if d.IsContainer() && d.Run.Launch.Container.HostNetwork {
+			p.checkHostNetwork(d)
+		}
+	}
+}
+
+func (p *parser) checkHostNetwork(d *serviceDecl) {
+	fail := func(hint, what string) {
+		p.rep.fail(d.Run.Range, hint, "service %q uses the network of its node, so it cannot have %s", d.Name, what)
+	}
+	for line := range strings.Lines(d.Run.Launch.Container.Sysctls) {
+		if name, _, _ := strings.Cut(line, "="); strings.HasPrefix(name, "net.") {
+			fail("Set this sysctl on the nodes instead.", "the sysctl "+name)
+		}
+	}
+	if d.OnDemand != nil && len(d.Ports) > 0 {
+		fail("Remove on_demand, or give the container its own network.", "ports that start it on demand")
+	}
+	if d.Network != nil && (d.Network.Internal || len(d.Network.Publish) > 0) {
+		fail("Remove that attribute. The program itself chooses where it listens and connects.", "internal or publish")
+	}
+	for _, port := range d.Ports {
+		if port.To != 0 {
+			fail("Write the number on which the program listens in assign.", `a port with the attribute "to"`)
+		}
+	}
+}
+
+func (p *parser) joinOwner(d *serviceDecl) {
+	owner, at := p.services[d.networkOf.text], d.networkOf.at
+	if owner == nil {
+		if !p.rep.full() {
+			p.rep.fail(at, suggest.WayOut(d.networkOf.text, p.serviceNames(), ""), "there is no service %.80q", d.networkOf.text)
+		}
+		return
+	}
+	if why, hint := cannotJoin(d, owner); why != "" {
+		p.rep.fail(at, hint, "service %q cannot use the network of %q: %s", d.Name, owner.Name, why)
+		return
+	}
+	owner.Run.Launch.Container.HasNeighbours = true
+	if owner.Network != nil { // else the neighbour's name would open the owner's ports to other networks
+		d.network().Networks, d.network().Shared = owner.Network.Networks, owner.Network.Shared
+	}
+	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), owner.Name) {
+		return
+	}
+	alias := owner.Name
+	for d.DependsOn[alias] != "" || d.ConnectsTo[alias] != "" {
+		alias += "_"
+	}
+	l := link{relation: "depends_on", alias: located{alias, at}, target: d.networkOf}
+	d.links, d.DependsOn = append(d.links, l), setLink(d.DependsOn, l)
+}
+
+// cannotJoin returns why a container cannot run in the network of another service; "" if it can.
+func cannotJoin(d, owner *serviceDecl) (why, hint string) {
+	var network state.Network
+	if d.Network != nil {
+		network = *d.Network
+	}
+	switch {
+	case !owner.IsContainer() || !d.IsContainer():
+		return "both must be containers, and a database with replicas is none", "Connect to the other service by its name instead."
+	case owner.networkOf.text != "" || !owner.Run.Launch.Container.HasGateway():
+		return "that service has no network of its own", "Give both services the same network setting."
+	case d.Run.Launch.Container.HostNetwork:
+		return "it uses the network of its node", "Remove host_network or network_of."
+	case owner.Type == types.Job || owner.OnDemand != nil:
+		return "that service does not run all the time", "Name a service that is no job, and has no on_demand."
+	case d.OnDemand != nil && d.Type != types.Job:
+		return "it starts on demand", "Remove on_demand."
+	case owner.PerNode != 0 && owner.PerNode != 1:
+		return "that service has several instances on a node", "Run one instance of that service on each node."
+	case len(network.Networks)+len(network.Shared) > 0 || network.Internal:
+		return "it has network settings of its own", "Move networks, shared_networks and internal to the other service."
+	}
+	return "", ""
+}

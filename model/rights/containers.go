@@ -1,0 +1,126 @@
+package rights
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// TunDevice needs no permission, because its interfaces are created in the container's own network namespace.
+const TunDevice = "/dev/net/tun"
+
+// Device is a device file of the node, or a directory of device files, that a container gets.
+type Device struct {
+	From, At string
+	Access   string // "r", "w" or "rw"
+}
+
+// String returns the form that state.Container.Devices has.
+func (d Device) String() string { return d.From + ":" + d.At + ":" + d.Access }
+
+// ParseDevice reads FROM[:AT][:ACCESS], as docker run --device does. The access m is ignored, because no container may make device files.
+func ParseDevice(text string) (d Device, ok bool) {
+	parts, access := strings.Split(text, ":"), "rw"
+	if last := parts[len(parts)-1]; len(parts) > 1 && !path.IsAbs(last) {
+		parts, access = parts[:len(parts)-1], last
+	}
+	d = Device{From: path.Clean(parts[0]), At: path.Clean(parts[len(parts)-1])}
+	for _, letter := range []string{"r", "w"} {
+		if strings.Contains(access, letter) {
+			d.Access += letter
+		}
+	}
+	hasValidAccess := d.Access != "" && strings.Trim(access, "rwm") == ""
+	hasValidTarget := path.IsAbs(d.At) && d.At != "/" && d.At != "/dev"
+	return d, len(parts) <= 2 && IsDevicePath(d.From) && hasValidTarget && hasValidAccess && !strings.ContainsAny(text, "\n\x00")
+}
+
+// IsDevicePath reports whether a path is below /dev, and outside the directories whose entries ordinary users control.
+func IsDevicePath(name string) bool {
+	name = path.Clean(name)
+	return strings.HasPrefix(name, "/dev/") && !below(name, []string{"/dev/shm", "/dev/mqueue", "/dev/hugepages", "/dev/fd"})
+}
+
+// Devices returns the devices that a container asks for.
+func Devices(c state.Container) (all []Device) {
+	for line := range strings.SplitSeq(c.Devices, "\n") {
+		if d, ok := ParseDevice(line); ok {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+var diskOrMemoryName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^/dev/((s|h|v|xv)d[a-z]+\d*|(nvme|ng|mmcblk|loop|md|sr|sg|zram|ram|pmem|dax|drbd|nbd|rbd|zd|ubi)\d.*|(mtd|dm-|nvme-).*|` +
+		`(disk|mapper|block|bsg|md|raw|zvol|cpu)(/.*)?|k?mem|port|nvram|snapshot|zfs|cdrom|dvd|root|(loop|btrfs)-control)$`)
+})
+
+// IsDiskOrMemory reports whether a path is a usual name of a disk, of the machine's memory, or of a device that controls those.
+// A node also looks at the device itself, and refuses such a device under any other name.
+func IsDiskOrMemory(name string) bool { return diskOrMemoryName().MatchString(name) }
+
+// ofContainer adds what only a container can ask for.
+func (a Asked) ofContainer(c state.Container) Asked {
+	for _, d := range Devices(c) {
+		if d.From != TunDevice && !slices.Contains(a.Devices, d.From) {
+			a.Devices = append(a.Devices, d.From)
+		}
+	}
+	a.HostNetwork, a.Privileged = c.HostNetwork, c.Privileged || c.NoSeccomp
+	return a
+}
+
+// Items of state.AttrAllows. Earlier releases ignore them.
+const (
+	devicePrefix    = "device:"
+	hostNetworkItem = "host-network"
+	privilegedItem  = "privileged"
+)
+
+func (l Allowed) containerItems() (items []string) {
+	for _, name := range l.Devices {
+		items = append(items, devicePrefix+name)
+	}
+	if l.HostNetwork {
+		items = append(items, hostNetworkItem)
+	}
+	if l.Privileged {
+		items = append(items, privilegedItem)
+	}
+	return items
+}
+
+func (l Allowed) checkDevices() error {
+	for _, name := range l.Devices {
+		if !IsDevicePath(name) || strings.ContainsAny(name, ",*") {
+			return fmt.Errorf("--allow-device: %q must be the exact path of a device below /dev, such as /dev/ttyUSB0, or of a directory of devices, such as /dev/dri", name)
+		}
+	}
+	return nil
+}
+
+// containerRefusal is the part of Refusal that Root does not lift.
+func (l Allowed) containerRefusal(a Asked) string {
+	for _, name := range a.Devices {
+		isAllowed := below(name, l.Devices)
+		switch {
+		case IsDiskOrMemory(name) && !(isAllowed && l.Root):
+			return fmt.Sprintf("does not allow containers the device %[1]s, which gives access to a disk or to memory (isonomia agent --allow-device %[1]s --allow-root)", name)
+		case !isAllowed:
+			return fmt.Sprintf("does not allow containers the device %[1]s (isonomia agent --allow-device %[1]s)", name)
+		}
+	}
+	if a.HostNetwork && !l.HostNetwork {
+		return "does not allow containers to use its own network (isonomia agent --allow-host-network)"
+	}
+	if a.Privileged && !l.Privileged {
+		return "does not allow privileged containers, or containers without a seccomp filter (isonomia agent --allow-privileged)"
+	}
+	return ""
+}
