@@ -126,6 +126,8 @@ type Spec struct {
 	Needs map[string]int64
 	// MayBeRoot says that the node lets services run as root.
 	MayBeRoot bool
+	// AllowedDevices are the devices that the node lets containers use. A privileged container gets all of them.
+	AllowedDevices []string
 	// LinkDirs are the directories in which the node allows links to the instance's files; nil: everywhere.
 	LinkDirs []string
 

@@ -36,6 +36,8 @@ type agentFlags struct {
 	allowRoot, closeNodePorts           bool
 	allowCapabilities, allowPaths       []string
 	allowOwners, allowUpstreams         []string
+	allowDevices                        []string
+	allowHostNetwork, allowPrivileged   bool
 	ingressAddress                      string
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
@@ -91,6 +93,9 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "allow services to use host paths below `DIR`, in mounts and in targetDir (repeatable)")
 	flags.StringSliceVar(&f.allowOwners, "allow-owners", nil, "allow containers to mount paths below `DIR` with this machine's own user ids, including root (repeatable)")
 	_ = cmd.MarkFlagDirname("allow-owners")
+	flags.StringSliceVar(&f.allowDevices, "allow-device", nil, "allow containers to use the device at `PATH`, or the devices in a directory such as /dev/dri (repeatable)")
+	flags.BoolVar(&f.allowHostNetwork, "allow-host-network", false, "allow containers that request it to use this machine's own network")
+	flags.BoolVar(&f.allowPrivileged, "allow-privileged", false, "allow privileged containers, and containers without a seccomp filter; both stay in their user namespaces")
 	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on TCP `[HOST]:PORT`, to clients that have an API token (default: off)")
 	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "an additional host `NAME` or IP address at which clients reach --https (repeatable)")
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and chain for --https, reloaded when it changes (default: a certificate signed by the cluster)")
@@ -314,6 +319,9 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
 	cfg.Allowed.Owners = append(cfg.Allowed.Owners, f.allowOwners...)
 	cfg.Allowed.Upstreams = append(cfg.Allowed.Upstreams, f.allowUpstreams...)
+	cfg.Allowed.Devices = append(cfg.Allowed.Devices, f.allowDevices...)
+	cfg.Allowed.HostNetwork = cfg.Allowed.HostNetwork || f.allowHostNetwork
+	cfg.Allowed.Privileged = cfg.Allowed.Privileged || f.allowPrivileged
 	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
 	cfg.CheckImages = checkImagesOnNode
 	if err := cfg.HTTPS.Check(); err != nil {

@@ -81,6 +81,9 @@ type configFile struct {
 	AllowCapabilities []string          `hcl:"allow_capabilities,optional"`
 	AllowPaths        []string          `hcl:"allow_paths,optional"`
 	AllowOwners       []string          `hcl:"allow_owners,optional"`
+	AllowDevices      []string          `hcl:"allow_devices,optional"`
+	AllowHostNetwork  bool              `hcl:"allow_host_network,optional"`
+	AllowPrivileged   bool              `hcl:"allow_privileged,optional"`
 	LogFormat         string            `hcl:"log_format,optional"`
 	ServiceLogRate    int               `hcl:"service_log_rate,optional"`
 	ServiceLogBurst   int               `hcl:"service_log_burst,optional"`
@@ -117,6 +120,7 @@ func LoadConfig(path string) (Config, error) {
 		Ingress: IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort}, IngressAddress: f.IngressAddress, CloseNodePorts: f.CloseNodePorts,
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
 		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths, Owners: f.AllowOwners, Upstreams: f.AllowUpstreams}}
+	c.Allowed.Devices, c.Allowed.HostNetwork, c.Allowed.Privileged = f.AllowDevices, f.AllowHostNetwork, f.AllowPrivileged
 	if f.TokenFile != "" {
 		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {

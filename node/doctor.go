@@ -76,7 +76,8 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 
 func (c Config) public() doctor.Settings {
 	return doctor.Settings{Dir: c.Dir, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, AttributeNames: slices.Sorted(maps.Keys(c.Attributes)),
-		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths, CloseNodePorts: c.CloseNodePorts}
+		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths, CloseNodePorts: c.CloseNodePorts,
+		AllowDevices: c.Allowed.Devices, AllowHostNetwork: c.Allowed.HostNetwork, AllowPrivileged: c.Allowed.Privileged}
 }
 
 // surveyor loads a member's keys as its agent would, but creates none.

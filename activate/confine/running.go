@@ -102,6 +102,21 @@ func Edit(path string, edit func(text string) string) error {
 	return nil
 }
 
+// ReadDirectly returns the beginning of a file in the calling thread's Root, or "" for a file that Edit would leave alone.
+func ReadDirectly(path string) (string, error) {
+	const most = 64 << 10
+	file, err := openDirectly(unix.AT_FDCWD, path, unix.O_RDONLY|unix.O_NONBLOCK)
+	if file == nil {
+		return "", err
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return "", err
+	}
+	text, err := io.ReadAll(io.LimitReader(file, most))
+	return string(text), err
+}
+
 // openDirectly returns nil without an error if there is no such file, or a link or a mount is on the way.
 func openDirectly(dir int, path string, flags uint64) (*os.File, error) {
 	fd, err := unix.Openat2(dir, path, &unix.OpenHow{Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_XDEV})

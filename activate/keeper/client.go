@@ -86,7 +86,7 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 	if err := s.check(); err != nil {
 		return Status{}, err
 	}
-	r, err := c.call(ctx, request{Op: s.op(opStart, opStartIn, opStartNix, opStartContainer), Spec: &s})
+	r, err := c.call(ctx, request{Op: s.op(opStart, opStartIn, opStartNix, opStartContainer, opStartAccess), Spec: &s})
 	if err != nil {
 		return Status{}, err
 	}
@@ -102,7 +102,7 @@ func (c *Client) Arm(ctx context.Context, s Spec) error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, request{Op: s.op(opArm, opArmIn, opArmNix, opArmContainer), Spec: &s})
+	_, err := c.call(ctx, request{Op: s.op(opArm, opArmIn, opArmNix, opArmContainer, opArmAccess), Spec: &s})
 	return err
 }
 
@@ -310,7 +310,7 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 		return reply{}, err
 	}
 	var overtime time.Duration // after the end of ctx
-	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix || req.Op == opStartContainer {
+	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix || req.Op == opStartContainer || req.Op == opStartAccess {
 		overtime = callTimeout
 	}
 	_ = n.SetDeadline(deadline(ctx).Add(overtime))

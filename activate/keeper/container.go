@@ -25,6 +25,9 @@ type Container struct {
 	User User `json:"user"`
 	// Runtime is the path of the one to use; "": the first that is installed.
 	Runtime string `json:"runtime,omitempty"`
+	// AllowedDevices are the node's, which a privileged container gets. DisksAndMemory says whether a device may be one of those.
+	AllowedDevices []string `json:"allowed_devices,omitempty"`
+	DisksAndMemory bool     `json:"disks_and_memory,omitempty"`
 }
 
 // ErrContainer says that a container could not be set up. Its program has not run.
@@ -70,16 +73,16 @@ func (k *keeper) forkContainer(in *instance, stdout, stderr *os.File) (<-chan sy
 }
 
 func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan syscall.WaitStatus, err error) {
-	if in.spec.IDBase, err = k.ranges.Take(in.spec.User.UID, 0); err != nil {
-		return nil, err
-	}
-	config := in.spec.containerConfig()
-	config.Score = k.budget.scoreOfNew()
-	spaces, err := config.MakeNamespaces(k.children.namespaces)
+	config, spaces, err := k.namespacesFor(in)
 	if err != nil {
 		return nil, err
 	}
 	defer spaces.Close()
+	config.Score = k.budget.scoreOfNew()
+	devices := oci.DeviceRights{Allowed: in.spec.Container.AllowedDevices, DisksAndMemory: in.spec.Container.DisksAndMemory}
+	if config.Devices, err = devices.Find(config.Options); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(k.connect(in, spaces.Net), stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // all its users may open /dev/stdout
 		return nil, err
 	}
@@ -93,6 +96,19 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 	}
 	defer launch.View.Close()
 	return k.startContainer(in, launch)
+}
+
+// namespacesFor gives a container its user ids and namespaces: new ones, or those of the owner of its network.
+func (k *keeper) namespacesFor(in *instance) (config oci.Config, spaces oci.Namespaces, err error) {
+	if in.spec.Launch.Container.NetworkOf != "" {
+		return k.joinOwner(in)
+	}
+	if in.spec.IDBase, err = k.ranges.Take(in.spec.User.UID, 0); err != nil {
+		return config, spaces, err
+	}
+	config = in.spec.containerConfig()
+	spaces, err = config.MakeNamespaces(k.children.namespaces)
+	return config, spaces, err
 }
 
 // startContainer has the runtime make the container, and completes it before its program runs.
@@ -114,6 +130,9 @@ func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall
 	}
 	if err := k.giveContainerNames(in); err != nil {
 		in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
+	}
+	if err := in.copyOwnersResolver(); err != nil {
+		return nil, err
 	}
 	if status, _ := os.ReadFile(procPath(pid, "status")); bytes.Contains(status, []byte("NoNewPrivs:\t1")) && !in.spec.Launch.Container.NoNewPrivileges {
 		in.out.say("set-uid programs have no effect in containers until the node's keeper process is restarted, for example by a reboot")

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -25,14 +26,20 @@ type gateways struct {
 
 // connect gives a network to a container whose program does not run yet.
 func (k *keeper) connect(in *instance, namespace *os.File) error {
-	s := in.spec
+	s, options := in.spec, in.spec.Launch.Container
+	if options.HostNetwork { // the hooks treat it like a process
+		return nil
+	}
 	group, _ := in.group.Dirs()
-	if err := sockhook.GiveNameServer(group); err != nil {
+	if err := sockhook.GiveNameServer(group); err != nil || in.joined != nil {
 		return err
 	}
-	_, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
+	g, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
 		HostGateway: s.usesHostGateway()}, namespace)
 	k.publish(s)
+	if err == nil && (options.HasNeighbours || options.Privileged || strings.Contains(options.Devices, rights.TunDevice)) {
+		return g.RouteServicesDirectly()
+	}
 	return err
 }
 
@@ -86,6 +93,9 @@ func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
 func (k *keeper) disconnect(in *instance) {
 	k.addresses.RemoveContainer(in.spec.ID)
 	k.gateways.Remove(in.spec.ID)
+	if in.joined != nil {
+		in.joined.gateway.RemoveNeighbour(in.spec.Instance)
+	}
 }
 
 // listen opens the socket of handoff.Enter, unless it is open.
@@ -137,10 +147,17 @@ func (k *keeper) hostsOf(s Spec) string {
 	if s.Container == nil {
 		return k.hosts.ForImage(s.Names)
 	}
-	own := routing.ContainerAddress.String() + " " + s.Container.Hostname
+	address, node := routing.ContainerAddress.String(), routing.GatewayAddress.String()
+	if s.Launch.Container.HostNetwork {
+		address, node = "127.0.0.1", "127.0.0.1"
+	}
+	own := address + " " + s.Container.Hostname
+	if owner := s.Launch.Container.NetworkOf; owner != "" {
+		own += " " + owner
+	}
 	if s.Service != s.Container.Hostname {
 		own += " " + s.Service
 	}
-	extra := strings.ReplaceAll(s.Launch.Container.ExtraHosts, state.HostGateway+" ", routing.GatewayAddress.String()+" ")
+	extra := strings.ReplaceAll(s.Launch.Container.ExtraHosts, state.HostGateway+" ", node+" ")
 	return k.hosts.ForContainer(s.Names, own+"\n"+extra)
 }

@@ -37,6 +37,7 @@ type instance struct {
 	said    chan struct{}      // capacity 1: a notify message needs the attention of mind
 	last    atomic.Pointer[Measurement]
 	kills   killWatch
+	joined  *joinedNetwork // nil unless it is a neighbour
 
 	mu       sync.Mutex // guards what follows
 	state    State
@@ -222,6 +223,9 @@ func (in *instance) discard() {
 // mind follows one start to its end. The main process ends by itself or is told to, and the rest of the family follows
 // within the grace time. When the output has been read to its end, the start is Exited.
 func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
+	if in.spec.OwnerStart != "" {
+		go k.endWithOwner(in)
+	}
 	var notices sync.WaitGroup
 	if in.notify != nil {
 		notices.Go(func() { readNotify(in.notify, func(n notice, pid int) { k.noticed(in, n, pid) }) })

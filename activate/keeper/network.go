@@ -161,7 +161,7 @@ func (k *keeper) unhook(in *instance) {
 }
 
 func (s Spec) forHooks() sockhook.Start {
-	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil, Exempt: s.OwnNetwork, ServicesOnly: s.ServicesOnly}
+	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil && !s.Launch.Container.HostNetwork, Exempt: s.OwnNetwork, ServicesOnly: s.ServicesOnly}
 	floating := s.Floating
 	if s.System == "" { // it has passed through an earlier release, where handed sockets may have the declared numbers
 		st.System, floating = filepath.Base(s.LogDir), s.Launch.Sockets == ""

@@ -8,8 +8,10 @@ const OneOffModule = "run"
 // forNames returns the spec by which a container's hosts file is written. In a one-off, the service's name must lead to
 // those that serve, and not to itself.
 func (s Spec) forNames() Spec {
-	if s.Container != nil && strings.HasPrefix(s.ID, OneOffModule+":") {
+	if s.Container != nil && s.isOneOff() {
 		s.Service = s.Container.Hostname
 	}
 	return s
 }
+
+func (s Spec) isOneOff() bool { return strings.HasPrefix(s.ID, OneOffModule+":") }

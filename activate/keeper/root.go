@@ -11,8 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// op returns the operation container for a container, in if the spec has an image, nix if it has closures, and plain otherwise.
-func (s *Spec) op(plain, in, nix, container string) string {
+// op returns the operation access or container for a container, in if the spec has an image, nix if it has closures, and plain otherwise.
+func (s *Spec) op(plain, in, nix, container, access string) string {
+	if c := s.Launch.Container; c.SharesNetwork() || c.Devices != "" || c.Privileged || c.NoSeccomp {
+		return access
+	}
 	if s.Container != nil {
 		return container
 	}

@@ -383,6 +383,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if err := k.gateways.Adopt(w.Gateways, hostGateway); err != nil {
 		k.log.Error("cannot take over the networks of containers from the previous keeper process", "error", err)
 	}
+	slices.SortStableFunc(w.Starts, func(a, b bequest) int { return cmp.Compare(a.Spec.OwnerStart, b.Spec.OwnerStart) }) // owners before their neighbours
 	for _, b := range w.Starts {
 		k.publish(b.Spec)
 		if err := k.adopt(b); err != nil {
@@ -410,6 +411,8 @@ func (k *keeper) adopt(b bequest) error {
 	if st.State == Exited {
 		in.out = newOutput(newLogFile(path))
 		close(in.gone)
+		k.mu.Lock()
+		defer k.mu.Unlock()
 		k.instances[b.Spec.ID] = in
 		return nil
 	}
@@ -446,8 +449,9 @@ func (k *keeper) adopt(b bequest) error {
 	in.kills.counted = g.Kills()
 	failed = errors.Join(failed, k.hook(in))
 	if b.Spec.IDBase != 0 {
-		_, _ = k.ranges.Take(b.Spec.User.UID, b.Spec.IDBase) // no other service has it
+		_, _ = k.ranges.Take(cmp.Or(b.Spec.OwnerUID, b.Spec.User.UID), b.Spec.IDBase) // no other service has it
 	}
+	k.reattach(in)
 	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()

@@ -64,6 +64,10 @@ const (
 	opStartContainer = "start_container"
 	opArmContainer   = "arm_container"
 
+	// The same for a container with devices, privileges or a shared network. An older keeper would run a neighbour outside its tunnel.
+	opStartAccess = "start_container_access"
+	opArmAccess   = "arm_container_access"
+
 	opSetAddress  = "set_address"
 	opDropAddress = "drop_address"
 	opAddresses   = "addresses"
@@ -179,6 +183,9 @@ type Spec struct {
 	Container *Container `json:"container,omitempty"`
 	// IDBase is set by the keeper when it gives a container its range of user ids.
 	IDBase uint32 `json:"id_base,omitempty"`
+	// OwnerStart is set by the keeper to the start whose namespaces a container joins. OwnerUID holds their common range of user ids.
+	OwnerStart string `json:"owner_start,omitempty"`
+	OwnerUID   uint32 `json:"owner_uid,omitempty"`
 	// Closures are directories with store paths, which the program sees in /nix/store.
 	Closures []string `json:"closures,omitempty"`
 	// Names is the system whose names the program finds in /etc/hosts; "": it has the machine's file.
@@ -464,7 +471,7 @@ func parseRequest(body []byte) (request, error) {
 		if r.PID == 0 {
 			return request{}, fmt.Errorf("%w: the request for a process's owner has no pid", ErrBadRequest)
 		}
-	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix, opStartContainer, opArmContainer:
+	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix, opStartContainer, opArmContainer, opStartAccess, opArmAccess:
 		if r.Spec == nil {
 			return request{}, fmt.Errorf("%w: the start request has no specification", ErrBadRequest)
 		}

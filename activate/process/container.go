@@ -30,7 +30,18 @@ import (
 
 func isContainer(in activate.Instance) bool { return in.Spec.Launch.Container.Enabled }
 
+func hasGateway(in activate.Instance) bool { return in.Spec.Launch.Container.HasGateway() }
+
+// awaitsPorts reports whether closed ports keep an instance from being ready. The ports of a network's owner may be served by
+// its neighbours, which start only when the owner is ready.
+func awaitsPorts(in activate.Instance) bool {
+	return !in.Spec.Launch.Container.HasNeighbours
+}
+
 func hostnameOf(in activate.Instance) string {
+	if in.Spec.Launch.Container.HostNetwork { // as under Docker
+		return cmp.Or(in.Spec.Launch.Container.Hostname, in.Node, in.Service)
+	}
 	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Service)
 }
 
@@ -72,12 +83,17 @@ func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	if _, err := oci.Installed(); err != nil {
 		return s, fmt.Errorf("run %q as a container: %w", in.Service, err)
 	}
+	devices := oci.DeviceRights{Allowed: in.Spec.AllowedDevices, DisksAndMemory: in.Spec.MayBeRoot}
+	if _, err := devices.Find(in.Spec.Launch.Container); err != nil { // before the running instance is stopped for this one
+		return s, err
+	}
 	c, err := readImage(in.Package)
 	if err != nil {
 		return s, err
 	}
 	user, _, err := containerUser(in, c)
 	s.Container = &keeper.Container{Hostname: hostnameOf(in), User: user}
+	s.Container.AllowedDevices, s.Container.DisksAndMemory = devices.Allowed, devices.DisksAndMemory
 	s.Root.Keep = []string{in.StateDir}
 	for _, dir := range slices.Concat(writtenDirs(in), slices.Sorted(maps.Values(in.Uses))) {
 		s.Root.Binds = append(s.Root.Binds, confine.Bind{From: dir, At: dir, ReadOnly: true})

@@ -94,7 +94,7 @@ func headOf(dir, name string) string {
 // SessionWith returns the way to ask the database of an instance whose main process is pid.
 func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
 	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
-	if isContainer(in) {
+	if hasGateway(in) { // the host network has the ports of other programs too
 		s.Ports = publicPorts(pid)
 	}
 	s.Console = func(ctx context.Context, c database.Command) (database.Result, error) {
@@ -168,7 +168,7 @@ func takesClients(ctx context.Context, in activate.Instance, server database.Ser
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	listens := func() bool {
-		if isContainer(in) {
+		if hasGateway(in) {
 			return len(publicPorts(pid)) > 0
 		}
 		return probeAllPorts(in)(ctx, pid) == nil

@@ -25,11 +25,11 @@ func fromImage(h *activate.Health, err error) error {
 // at once, it may be answered by the server that an entry point runs to fill a database, so the real one must listen first.
 func onceListening(in activate.Instance, check probe) probe {
 	h := in.Spec.Health
-	if h == nil || len(h.Command) == 0 || !h.OfImage && !isContainer(in) {
+	if h == nil || len(h.Command) == 0 || !h.OfImage && !isContainer(in) || !awaitsPorts(in) {
 		return check
 	}
 	listens := probeAllPorts(in)
-	if len(in.Spec.Ports) == 0 && isContainer(in) {
+	if len(in.Spec.Ports) == 0 && hasGateway(in) {
 		if c, _ := readImage(in.Package); len(c.Ports) > 0 && len(c.Volumes) > 0 {
 			listens = probeAnyListener
 		}

@@ -22,7 +22,7 @@ func numbersInside(s activate.Spec) string {
 // inItsNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
 func inItsNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
 	s := in.Spec
-	if !isContainer(in) {
+	if !hasGateway(in) {
 		return func(ctx context.Context, _ int) error { return f(ctx, s) }
 	}
 	s.Host, s.Ports = routing.ContainerAddress.String(), s.Launch.OwnPorts()

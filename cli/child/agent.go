@@ -65,7 +65,7 @@ func (n *Agent) Launch(exe string, how ...string) error {
 	}
 	defer log.Close()
 	args := []string{"agent", "--data", n.dir, "--bind", n.Address, "--advertise", n.Address, "--name", n.Name, "--stop-services",
-		"--allow-root"} // the machine and the model have one owner
+		"--allow-root", "--allow-host-network", "--allow-privileged"} // the machine and the model have one owner
 	n.cmd = exec.Command(exe, append(args, how...)...)
 	n.cmd.Env = append(os.Environ(), "ISONOMIA_TOKEN="+n.Token)
 	n.cmd.Stdout, n.cmd.Stderr = log, log

@@ -51,6 +51,9 @@ type Settings struct {
 	AllowRoot         bool     `json:"allow_root"`
 	AllowCapabilities []string `json:"allow_capabilities,omitempty"`
 	AllowPaths        []string `json:"allow_paths,omitempty"`
+	AllowDevices      []string `json:"allow_devices,omitempty"`
+	AllowHostNetwork  bool     `json:"allow_host_network,omitempty"`
+	AllowPrivileged   bool     `json:"allow_privileged,omitempty"`
 	CloseNodePorts    bool     `json:"close_node_ports,omitempty"`
 }
 

@@ -9,5 +9,10 @@
 # allow_root = false            # whether services may run as root here
 # log_format = "text"           # or "json"
 
+# What containers may ask for on this machine. allow_root implies none of these:
+# allow_devices      = ["/dev/dri"]
+# allow_host_network = true
+# allow_privileged   = true
+
 # A firewall does not keep containers from this machine's own servers. This setting does:
 # close_node_ports = true

@@ -81,7 +81,7 @@ func (i *instances) clientsOf(ctx context.Context, r state.Instance, took time.D
 // answersPools reports whether clients that keep their connections have got an answer during a probe.
 func (i *instances) answersPools(ctx context.Context, r state.Instance, took time.Duration) bool {
 	span := took + 5*time.Second // a busy server may answer all of them at once, as Redis does
-	if !r.Spec.Launch.Container.Enabled {
+	if !r.Spec.Launch.Container.HasGateway() {
 		return process.AnsweredWithin(span, 0, slices.Collect(maps.Values(r.Spec.Ports)))
 	}
 	pid, _, err := i.mainProcess(ctx, r)

@@ -89,7 +89,7 @@ func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
 			}
 		}
 	}
-	if m.Spec.Spec.Launch.Container.Enabled {
+	if m.Spec.Spec.Launch.Container.HasGateway() {
 		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{keyInDrill(m)}}
 	}
 	return slices.Collect(maps.Values(byNumber))

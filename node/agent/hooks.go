@@ -50,6 +50,7 @@ func (a *Agent) startHooks() []hook {
 		{"convert", a.convert},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
+		{"await the owner of its network", a.awaitNetworkOwner},
 		{"start", a.startAdvised},
 	}
 }

@@ -106,6 +106,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Credential = s.Credential(r.System, r.Service)
 	}
 	in.Holds = i.holdsOf(&r)
+	i.giveDevices(&in.Spec)
 	in.Spec.ServicesOnly = s.ServicesOnly(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed

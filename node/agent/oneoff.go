@@ -39,7 +39,7 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	i, s := a.instances, a.cfg.Replica.State()
 	i.sweepOnce(context.WithoutCancel(ctx))
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage},
-		{"create host paths", i.createHostPaths}}
+		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitNetworkOwner}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err
 	}

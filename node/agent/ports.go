@@ -67,7 +67,7 @@ func declaredPorts(r state.Instance) (numbers []int) {
 // survey answers a visit of everyPort.
 func (i *instances) survey(ctx context.Context, r state.Instance) health.Answer {
 	pid, _, err := i.mainProcess(ctx, r)
-	if err != nil || !r.Spec.Launch.Container.Enabled {
+	if err != nil || !r.Spec.Launch.Container.HasGateway() {
 		return health.Answer{}
 	}
 	return health.Answer{Reception: health.Served, Ports: new(i.portsOf(r, pid))}

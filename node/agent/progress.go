@@ -170,7 +170,7 @@ func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 // not name their dependencies, so all nodes of the system are asked.
 func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, within time.Duration) rpc.ProgressAnswer {
 	pid := i.own.pid(r.Key)
-	if pid == 0 || !r.Spec.Launch.Container.Enabled || !i.portsOf(r, pid).MayBeMigrating() {
+	if pid == 0 || !r.Spec.Launch.Container.HasGateway() || !i.portsOf(r, pid).MayBeMigrating() {
 		return rpc.ProgressAnswer{}
 	}
 	q := rpc.ProgressRequest{System: r.System, Service: r.Service, Ports: startup.PeerPorts(pid), Within: within}
@@ -217,7 +217,7 @@ func (i *instances) progressFor(ctx context.Context, q rpc.ProgressRequest) rpc.
 
 func listensOnAny(r state.Instance, pid int, ports []int) bool {
 	own := slices.AppendSeq(declaredPorts(r), maps.Values(r.Spec.Ports))
-	if r.Spec.Launch.Container.Enabled && !r.Replicates {
+	if r.Spec.Launch.Container.HasGateway() && !r.Replicates {
 		for _, port := range startup.Listeners(pid).Open {
 			own = append(own, port.Number)
 		}

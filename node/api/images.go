@@ -46,6 +46,16 @@ type ImageReply struct {
 	TraefikLabels bool `json:"traefik_labels,omitempty"`
 	// WritableFiles says that all nodes support writable in a mount block, and create_paths.
 	WritableFiles bool `json:"writable_files,omitempty"`
+	// Nodes says what each node allows containers. It is absent until all nodes support devices, privileges and shared networks.
+	Nodes []ContainerRights `json:"nodes,omitempty"`
+}
+
+// ContainerRights is what the configuration of one node allows containers.
+type ContainerRights struct {
+	Node        string   `json:"node"`
+	Devices     []string `json:"devices,omitempty"`
+	HostNetwork bool     `json:"host_network,omitempty"`
+	Privileged  bool     `json:"privileged,omitempty"`
 }
 
 // Values of ImageReply.Translation.

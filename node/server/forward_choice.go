@@ -59,7 +59,7 @@ func forwardPorts(s *state.State, r state.Instance, asked string) ([]forwardPort
 		return all, nil
 	}
 	number, err := strconv.ParseUint(asked, 10, 16)
-	isNumber, inContainer := err == nil && number != 0, r.Spec.Launch.Container.Enabled && !r.IsImageServer()
+	isNumber, inContainer := err == nil && number != 0, r.Spec.Launch.Container.HasGateway() && !r.IsImageServer()
 	i := slices.IndexFunc(all, func(p forwardPort) bool { return p.Port == asked || isNumber && p.Number == int(number) })
 	if i < 0 && isNumber {
 		i = slices.IndexFunc(all, func(p forwardPort) bool { return p.onNode == int(number) })

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -35,6 +36,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	ctx, s := r.Context(), n.known.State()
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
 	out.Translation = translationOf(s, intents)
+	out.Nodes = containerRights(s, req.System)
 	out.SecondCopy = getsSecondCopy(s, intents)
 	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
 	out.TraefikLabels = s.Version >= state.SidecarVersion
@@ -91,6 +93,20 @@ func translationOf(s *state.State, intents []state.Intent) string {
 func getsSecondCopy(s *state.State, intents []state.Intent) bool {
 	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
 	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
+}
+
+// containerRights returns api.ImageReply.Nodes.
+func containerRights(s *state.State, system string) (all []api.ContainerRights) {
+	if s.Version < state.SidecarVersion {
+		return nil
+	}
+	for id, n := range s.Nodes.All() {
+		if s.IsMember(id) && n.Accepts(system) {
+			allowed := rights.Announced(n.Attributes)
+			all = append(all, api.ContainerRights{Node: n.Name, Devices: allowed.Devices, HostNetwork: allowed.HostNetwork, Privileged: allowed.Privileged})
+		}
+	}
+	return all
 }
 
 // intentsOf returns the intents of a system: the settled one, then the others from the newest on.

@@ -68,6 +68,9 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 		}
 		root.Binds = append(root.Binds, confine.Bind{From: program, At: initPath, ReadOnly: true})
 	}
+	if c.Options.HostNetwork { // only the owner of a network namespace may mount sysfs
+		root.Binds = append(root.Binds, confine.Bind{From: "/sys", At: "/sys", ReadOnly: true})
+	}
 	mounts := []specs.Mount{special("cgroup2", cgroupMount, "ro")} // programs size themselves by their limits
 	for controller, dir := range version1 {
 		mounts[0] = special("tmpfs", cgroupMount, "mode=755", "size=4k")
@@ -82,7 +85,11 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 		for _, m := range staged.Binds {
 			mounts = append(mounts, bind(m.From, m.At))
 		}
-		if err := b.writeConfig(c, staged.Root, mounts); err != nil {
+		devices, err := c.stageDevices(b.path(stageDir))
+		if err != nil {
+			return err
+		}
+		if err := b.writeConfig(c, staged.Root, append(mounts, devices...)); err != nil {
 			return err
 		}
 		if err := showOnlyCgroup2(b.Cgroup); err != nil {

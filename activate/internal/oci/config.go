@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -26,6 +27,9 @@ type Config struct {
 	Score      int // the least oom_score_adj
 	UIDs, GIDs Mapping
 	Groups     []uint32
+	// User runs the program, if the mappings are those of another container. Otherwise their main ids do.
+	User    *confine.User
+	Devices []Device
 	// UserNamespace and NetNamespace are paths. Without the second, the container has the node's network.
 	UserNamespace, NetNamespace string
 }
@@ -57,13 +61,13 @@ func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, er
 		Root: &specs.Root{Path: root, Readonly: c.Options.ReadOnly},
 		Process: &specs.Process{
 			Args: c.Argv, Env: c.Env, Cwd: c.Dir, Terminal: c.Options.TTY, NoNewPrivileges: c.Options.NoNewPrivileges,
-			User:         specs.User{UID: c.UIDs.Main, GID: c.GIDs.Main, AdditionalGids: c.Groups, Umask: &c.Umask},
+			User:         specs.User{UID: c.user().UID, GID: c.user().GID, AdditionalGids: c.Groups, Umask: &c.Umask},
 			Capabilities: &specs.LinuxCapabilities{Bounding: granted, Permitted: granted, Effective: granted}, // exec leaves them to root only
 			Rlimits:      rlimits(c.Options.Ulimits, hardLimit),
 		},
 		Linux: &specs.Linux{
 			CgroupsPath: cgroup, UIDMappings: c.UIDs.forSpec(), GIDMappings: c.GIDs.forSpec(), Sysctl: c.sysctls(),
-			MaskedPaths: maskedPaths, ReadonlyPaths: readOnlyPaths,
+			MaskedPaths: maskedPaths, ReadonlyPaths: readOnlyPaths, Resources: c.deviceRules(),
 			Namespaces: []specs.LinuxNamespace{{Type: specs.UserNamespace, Path: c.UserNamespace}, {Type: specs.MountNamespace},
 				{Type: specs.PIDNamespace}, {Type: specs.UTSNamespace}, {Type: specs.IPCNamespace}, {Type: specs.CgroupNamespace}},
 		},
@@ -74,8 +78,21 @@ func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, er
 	if c.Options.Init {
 		s.Process.Args = append([]string{initPath, "--"}, c.Argv...)
 	}
-	s.Linux.Seccomp, err = seccomp.GetDefaultProfile(s)
+	if c.Options.Privileged { // the kernel itself refuses the machine's settings to the root of a user namespace
+		s.Linux.MaskedPaths, s.Linux.ReadonlyPaths = nil, nil
+	}
+	if !c.Options.Privileged && !c.Options.NoSeccomp {
+		s.Linux.Seccomp, err = seccomp.GetDefaultProfile(s)
+	}
 	return s, err
+}
+
+// user returns the ids that the program has inside the container.
+func (c Config) user() confine.User {
+	if c.User != nil {
+		return *c.User
+	}
+	return confine.User{UID: c.UIDs.Main, GID: c.GIDs.Main}
 }
 
 func (m Mapping) forSpec() (list []specs.LinuxIDMapping) {
@@ -90,7 +107,7 @@ func capabilities(o state.Container) (granted []string) {
 	add, drop := lines(o.Capabilities), lines(o.DropCapabilities)
 	for _, name := range rights.Capabilities {
 		usual := slices.Contains(add, state.AllCapabilities) || slices.Contains(defaultCapabilities, name) && !slices.Contains(drop, state.AllCapabilities)
-		if slices.Contains(add, name) || usual && !slices.Contains(drop, name) {
+		if o.Privileged || slices.Contains(add, name) || usual && !slices.Contains(drop, name) {
 			granted = append(granted, "CAP_"+name)
 		}
 	}
@@ -99,7 +116,7 @@ func capabilities(o state.Container) (granted []string) {
 
 func (c Config) sysctls() map[string]string {
 	all := map[string]string{}
-	if c.NetNamespace != "" {
+	if c.NetNamespace != "" && c.Options.NetworkOf == "" { // a neighbour keeps the settings of the network's owner
 		all["net.ipv4.ip_unprivileged_port_start"] = "0"
 		// The kernel compares the node's ids, of which the main group has the lowest.
 		all["net.ipv4.ping_group_range"] = fmt.Sprintf("%d %d", c.GIDs.Main, IDs-1)

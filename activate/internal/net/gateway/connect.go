@@ -66,6 +66,8 @@ func (g *Gateway) isMachine(address netip.Addr) bool {
 // credentials: rules for forwarded packets do not see the keeper's connections. The gateway's address stands for the machine.
 func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
+	case !g.isOpen():
+		return sockhook.Way{}, false
 	case to == routing.GatewayAddress:
 		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
 			return way, allowed

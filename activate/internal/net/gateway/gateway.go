@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -57,6 +58,9 @@ type Gateway struct {
 
 	reported      map[string]bool // the refused ports that its log has named
 	reportedSince time.Time
+
+	neighbours int                         // guarded by the mu of set
+	ownerRuns  atomic.Pointer[func() bool] // nil without neighbours
 }
 
 // ends identify a connection or a flow.

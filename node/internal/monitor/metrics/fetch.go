@@ -29,7 +29,7 @@ func (t *Target) Fetch(ctx context.Context, dataDir string, own map[string]int, 
 	}
 	req.Header.Set("Accept", TextFormat)
 	transport := &http.Transport{DisableKeepAlives: true}
-	if s := t.Instance.Spec; s.Launch.Container.Enabled {
+	if s := t.Instance.Spec; s.Launch.Container.HasGateway() {
 		entry := handoff.Entry{Instances: []string{t.Instance.Key}, Port: uint16(cmp.Or(s.Launch.OwnPorts()[t.Port], s.Ports[t.Port]))}
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 			return handoff.Enter(handoff.Dir(dataDir), entry)

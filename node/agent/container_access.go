@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// ownerPatience is short, because the waiting start occupies a slot that the owner's restart may need. The start is tried again.
+	ownerPatience = 20 * time.Second
+	ownerPoll     = 50 * time.Millisecond
+)
+
+// awaitNetworkOwner waits until the container whose network r shares is ready. The gates ensure that only for the first start.
+// After a crash, the owner's new network has no tunnel until the owner has set it up.
+func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.Instance) error {
+	owner := r.Spec.Launch.Container.NetworkOf
+	if owner == "" {
+		return nil
+	}
+	isReady := func(o state.Instance) bool {
+		return o.Node == r.Node && o.Phase == state.Active && !a.own.isStarting(o.Key) && a.own.process(o.Key).Running
+	}
+	if wait.Retry(ctx, ownerPatience, ownerPoll, func() bool {
+		return slices.ContainsFunc(a.cfg.Replica.State().ServiceInstances(r.System, owner), isReady)
+	}) {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return fmt.Errorf("%[1]s uses the network of %[2]s, which is not running or not ready; see isonomia logs %[2]s", r.Service, owner)
+}
+
+// giveDevices tells a spec which devices the node allows. A drill gets none of them, because production may be using them.
+func (i *instances) giveDevices(s *activate.Spec) {
+	if i.cfg.Node != drillNode {
+		s.AllowedDevices = i.cfg.Allowed.Devices
+		return
+	}
+	var kept []string
+	for _, d := range rights.Devices(s.Launch.Container) {
+		if d.From == rights.TunDevice {
+			kept = append(kept, d.String())
+		}
+	}
+	s.Launch.Container.Devices = strings.Join(kept, "\n")
+}
