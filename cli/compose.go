@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
@@ -97,6 +98,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 		c.compose.project = compose.Load(ctx, opts)
 		c.compose.project.SecondCopy = true // as for a new project
 		c.compose.project.WritableFiles = true
+		c.compose.project.Nodes = []api.ContainerRights{{}} // as for a node without flags
 	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
 		return nil, err
 	}
@@ -117,7 +119,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 
 // translate makes the project's model, and shows the warnings that are new. Under --json it returns them instead.
 func (c *console) translate(images map[string]image.Config) (warnings []string, err error) {
-	m, yaml := c.compose.project.Translate(images), c.compose.project.Source
+	m, yaml := c.compose.project.TranslateForNodes(images), c.compose.project.Source
 	if m.Diagnostics.HasErrors() {
 		failures := slices.DeleteFunc(m.Diagnostics, func(d config.Diagnostic) bool {
 			return d.Severity == config.SeverityWarning && !strings.Contains(d.Summary, "not set")

@@ -55,6 +55,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	}
 	// A deployed project keeps its ports, networks and files as they are, until a person asks for the change.
 	project.FirstTranslation = has.Translation != api.CurrentTranslation && !op.compose.retranslate
+	project.Nodes, project.Retranslates = has.Nodes, op.compose.retranslate
 	project.Imports = !project.FirstTranslation
 	project.SecondCopy = has.SecondCopy
 	isNew := has.TraefikLabels && opts.Deployed == nil

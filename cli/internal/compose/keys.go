@@ -40,10 +40,10 @@ var rules = []rule{
 	{inService, "command entrypoint environment env_file working_dir user group_add umask init tty", works, "", ""},
 	{inService, "depends_on healthcheck restart stop_signal stop_grace_period deploy scale", works, "", ""},
 	{inService, "ports expose networks links container_name hostname extra_hosts", works, "", ""},
-	{inService, "network_mode", works, "`bridge` works. With `host`, the exposed ports are published instead, with a warning. Other modes are refused.", ""},
+	{inService, "network_mode", works, "`bridge` and `service:NAME` work. `host` needs `--allow-host-network`; without that flag, the exposed ports are published instead, with a warning. `none` is refused.", ""},
 	{inService, "volumes volumes_from tmpfs secrets configs read_only", works, "Docker's socket is not mounted, with a warning.", ""},
 	{inService, "cpus cpu_quota cpu_period mem_limit mem_reservation pids_limit shm_size ulimits", works, "", ""},
-	{inService, "cap_add cap_drop sysctls security_opt", works, "These settings apply inside the container's namespaces. The only `security_opt` that has an effect is `no-new-privileges`.", ""},
+	{inService, "cap_add cap_drop sysctls security_opt", works, "These settings apply inside the container's namespaces. Of `security_opt`, only `no-new-privileges` and, with `--allow-privileged`, `seccomp:unconfined` have an effect.", ""},
 	{inService, "labels label_file annotations", noEffect, "Isonomia reads only the labels of Traefik's routers. To replace the labels for another reverse proxy, write ingress in x-isonomia.", ""},
 	{inService, "logging attach", noEffect, "Nodes keep and rotate the output of containers. Read it with isonomia logs --system PROJECT SERVICE.", ""},
 	{inService, "stdin_open", noEffect, "For a shell, use isonomia exec --system PROJECT SERVICE.", "false"},
@@ -53,8 +53,10 @@ var rules = []rule{
 	{inService, "mac_address", noEffect, "Other machines see only the node's MAC address, not the container's.", ""},
 	{inService, "cpu_count cpu_percent cpu_shares cpuset cpu_rt_period cpu_rt_runtime blkio_config cgroup_parent storage_opt mem_swappiness memswap_limit oom_kill_disable oom_score_adj",
 		noEffect, "Limit the service with cpus, mem_limit and pids_limit.", "false"},
-	{inService, "privileged devices device_cgroup_rules gpus", refused, "A container has no privileges on its host machine. Try cap_add, or run the program as a process in an HCL model.", "false"},
-	{inService, "pid ipc uts cgroup userns_mode", refused, "Remove this key: each container always has its own namespaces.", "private shareable"},
+	{inService, "privileged devices", works, "The node must [allow them](../guides/CONTAINERS.md#devices-and-shared-networks), except for `/dev/net/tun`.", ""},
+	{inService, "device_cgroup_rules", noEffect, "A container cannot create device files. List each device under devices.", ""},
+	{inService, "gpus", refused, gpuHint, ""},
+	{inService, "pid ipc uts cgroup userns_mode", refused, "Remove this key: a container can share only its network, with network_mode.", "private shareable"},
 	{inService, "runtime isolation credential_spec", refused, "Remove this key: nodes run only Linux containers, with runc or crun.", "runc crun default"},
 	{inService, "use_api_socket", noEffect, noDockerHint, "false"},
 	{inService, "provider models", refused, "This key needs Docker, which nodes do not use. Run what the key provides as an ordinary service.", "false"},
@@ -79,11 +81,12 @@ var rules = []rule{
 	{inService + "deploy.resources.", "limits reservations", works, "", ""},
 	{inService + "deploy.resources.limits.", "cpus memory pids", works, "", ""},
 	{inService + "deploy.resources.reservations.", "cpus memory", works, "A reservation affects the choice of a node only if the service also has a limit.", ""},
-	{inService + "deploy.resources.reservations.", "devices generic_resources", refused, "A container cannot be given devices. Run the program as a process in an HCL model instead.", ""},
+	{inService + "deploy.resources.reservations.", "devices generic_resources", refused, gpuHint, ""},
 	{inService + "deploy.restart_policy.", "condition max_attempts", works, "", ""},
 	{inService + "deploy.restart_policy.", "delay window", noEffect, "The delay before a restart is not configurable, and grows with each restart.", ""},
 	{inService + "deploy.update_config.", "order parallelism monitor", works, "", ""},
 	{inService + "deploy.update_config.", "delay failure_action max_failure_ratio", noEffect, "Each new instance must stay healthy for the time set in monitor, or the whole deploy is rolled back.", "rollback"},
+	{inService + "devices.", "source target permissions", works, "", ""},
 	{inService + "env_file.", "path required format", works, "", ""},
 	{inService + "extends.", "file service", works, "", ""},
 	{inService + "healthcheck.", "test interval timeout retries start_period disable", works, "", ""},
@@ -184,6 +187,8 @@ func (p *Project) reportKeys(found []finding) {
 		case ok && !slices.Contains(names, f.at[1]):
 		case (key == "name" || key == "restart") && p.docs.written(f.at) == nil: // the loader has added it
 		case key == "labels" && f.at[0] == "services" && readTraefikLabels(new(p.spec.Services[f.at[1]])).hasRouters(): // the translation tells of those
+		case key == "pid" && p.spec.Services[f.at[1]].Pid == "host" && readsOnlyMachineFigures(p.spec.Services[f.at[1]]):
+			p.warn(f.at, "The node exporter still reports the machine's figures, but counts only the container's processes.", "pid: host has no effect here")
 		case f.verdict == refused:
 			p.fail(f.at, f.note, "%s is not supported", key)
 		default:

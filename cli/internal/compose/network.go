@@ -20,15 +20,8 @@ const maxPorts = 256 // published by one service
 
 // networks writes who reaches a service, and by which names.
 func (t *translator) networks(s *service) {
-	at, networks := s.at.in("network_mode"), state.SortedKeys(s.Networks)
-	switch s.NetworkMode {
-	case "", "bridge", "default":
-	case "host":
-		t.warn(at, "Isonomia does not give a container the host's network. List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
-			"%s keeps a network of its own despite network_mode: host; the ports that it or its image expose are published", s.Name)
-	default:
-		t.fail(at, "Remove network_mode: each container has its own network, and reaches other containers by their service names.", "network_mode cannot be %q", s.NetworkMode)
-	}
+	t.networkMode(s)
+	networks := state.SortedKeys(s.Networks)
 	if !slices.Equal(networks, []string{"default"}) {
 		t.optional(s.at.in("networks"), "networks", networks)
 	}
@@ -109,6 +102,10 @@ func portName(target int) string { return label.Port(target) }
 
 // ports declares the ports that are published or have an ingress. All others work by name, and are closed.
 func (t *translator) ports(s *service) {
+	if s.hostNetwork {
+		t.hostPorts(s)
+		return
+	}
 	ports := map[int]port{}
 	for _, p := range s.Ports {
 		if t.publish(s, p, ports); len(ports) > maxPorts {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // The usual names, in Docker's order of preference.
@@ -59,6 +60,10 @@ type Project struct {
 	WritableFiles bool
 	// KeepsImages makes missing the default pull_policy, as in Docker. KeepsBuilds keeps deployed images instead of building them.
 	KeepsImages, KeepsBuilds bool
+	// Nodes says what the nodes allow containers. It is empty until all nodes support devices, privileges and shared networks.
+	Nodes []api.ContainerRights
+	// Retranslates gives the services that are deployed unchanged what those nodes allow.
+	Retranslates bool
 	// Selection says which services the model takes from the files. The others stay as they are deployed.
 	Selection Selection
 
@@ -79,6 +84,9 @@ type Project struct {
 	includedEnvFiles []string                // absolute; they need not exist
 	keptIncludeEnvs  map[string][]*yaml.Node // by YAML file: where it names a missing env file whose values are deployed
 	withoutReplicas  []string                // the services with a scale of 0
+
+	changed         map[string]bool // the services that get their optional settings: see access.go
+	skippedOptional bool            // a service lacks an optional setting that a node allows
 
 	deployed    deployment
 	secrets     map[string]string // those of the cluster that were read, by name

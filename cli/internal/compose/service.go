@@ -44,6 +44,10 @@ type service struct {
 	createPaths       []string
 	localTime         bool
 	sharesVolume      bool
+
+	devices      []string
+	hostNetwork  bool
+	networkOwner *service // whose network it shares; nil if there is none
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
@@ -219,7 +223,8 @@ func (t *translator) confinement(s *service) {
 	t.optional(s.at.in("read_only"), "read_only", s.ReadOnly)
 	t.optional(t.either(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
 	t.nodePaths(s)
-	t.optional(s.at.in("extra_hosts"), "extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList("="))))
+	t.optional(s.at.in("extra_hosts"), "extra_hosts", s.extraHosts())
+	t.access(s)
 	t.optional(s.at.in("cap_add"), "capabilities", s.CapAdd)
 	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
 	for _, name := range s.CapAdd {
@@ -231,8 +236,8 @@ func (t *translator) confinement(s *service) {
 	for _, option := range s.SecurityOpt {
 		if value, ok := strings.CutPrefix(option, "no-new-privileges"); ok {
 			noNewPrivileges = strings.TrimLeft(value, ":=") != "false"
-		} else {
-			t.warn(s.at.in("security_opt", option), "All containers run with the same seccomp profile, and without security labels.", "%s has no effect here", option)
+		} else if !isUnconfined(option) {
+			t.warn(s.at.in("security_opt", option), "Containers cannot choose their own seccomp profile or security labels.", "%s has no effect here", option)
 		}
 	}
 	t.optional(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)

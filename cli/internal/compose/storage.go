@@ -132,6 +132,7 @@ func (t *translator) mounts(s *service) {
 			s.tmpfs = append(s.tmpfs, tmpfs(m))
 		case m.Type != types.VolumeTypeBind:
 			t.fail(m.at, "Use the mount type volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
+		case t.mountsDevice(s, m):
 		case t.inProject(m):
 			t.projectMount(s, m)
 		default:
