@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -56,14 +55,12 @@ func Devices(c state.Container) (all []Device) {
 	return all
 }
 
-var diskOrMemoryName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^/dev/((s|h|v|xv)d[a-z]+\d*|(nvme|ng|mmcblk|loop|md|sr|sg|zram|ram|pmem|dax|drbd|nbd|rbd|zd|ubi)\d.*|(mtd|dm-|nvme-).*|` +
-		`(disk|mapper|block|bsg|md|raw|zvol|cpu)(/.*)?|k?mem|port|nvram|snapshot|zfs|cdrom|dvd|root|(loop|btrfs)-control)$`)
-})
+var diskOrMemoryName = regexp.MustCompile(`^/dev/((s|h|v|xv)d[a-z]+\d*|(nvme|ng|mmcblk|loop|md|sr|sg|zram|ram|pmem|dax|drbd|nbd|rbd|zd|ubi)\d.*|(mtd|dm-|nvme-).*|` +
+	`(disk|mapper|block|bsg|md|raw|zvol|cpu)(/.*)?|k?mem|port|nvram|snapshot|zfs|cdrom|dvd|root|(loop|btrfs)-control)$`)
 
 // IsDiskOrMemory reports whether a path is a usual name of a disk, of the machine's memory, or of a device that controls those.
 // A node also looks at the device itself, and refuses such a device under any other name.
-func IsDiskOrMemory(name string) bool { return diskOrMemoryName().MatchString(name) }
+func IsDiskOrMemory(name string) bool { return diskOrMemoryName.MatchString(name) }
 
 // ofContainer adds what only a container can ask for.
 func (a Asked) ofContainer(c state.Container) Asked {
