@@ -70,6 +70,8 @@ var comparedLines = []comparedLine{
 	{command: "exec -e GREETING=hi -w /data db sh -c 'echo $GREETING; pwd; id -u'", effect: effect{prints: []string{`^hi\n/data\n0\n$`}}},
 	{command: "exec db echo -h db -uroot shop", effect: effect{prints: []string{`^-h db -uroot shop\n$`}}},
 	{command: "exec nothing true", effect: effect{exit: 1}},
+	{command: "exec web busybox ping -c 1 -W 5 db", effect: effect{prints: []string{`1 packets received`}}},
+	{command: "exec web sh -c 'busybox timeout 1 httpd -f -p shop-web-1:81; [ $? != 1 ]'"},
 
 	// A variable, a tag and a mounted file.
 	{edit: "sed -i s/WEB=.*/WEB=moin/ .env", command: "up -d", effect: effect{started: "web", sees: facts{"web.greeting": "moin"}}},
@@ -98,6 +100,7 @@ var comparedLines = []comparedLine{
 	{command: "stop worker", effect: effect{stopped: "worker"}},
 	{command: "ps --services", effect: effect{prints: []string{`^db\nweb\n$`}}},
 	{command: "exec worker true", effect: effect{exit: 1}},
+	{command: "exec web busybox ping -c 1 -W 1 worker", effect: effect{exit: 1}},
 	{command: "start worker", effect: effect{started: "worker"}},
 	{command: "stop worker", effect: effect{stopped: "worker"}},
 	{command: "up -d", effect: effect{started: "worker"}},

@@ -31,6 +31,9 @@ func (k *keeper) connect(in *instance, namespace *os.File) error {
 		return nil
 	}
 	group, _ := in.group.Dirs()
+	if err := sockhook.LetBind(group, state.VirtualAddress(state.FullName(s.System, s.Service))); err != nil {
+		return err
+	}
 	if err := sockhook.GiveNameServer(group); err != nil || in.joined != nil {
 		return err
 	}

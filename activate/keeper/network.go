@@ -36,6 +36,7 @@ type tablePart struct {
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort, Internal: table.Internal}
 	t.CloseNodePorts = table.CloseNodePorts
+	t.Presences = table.LivePresences()
 	t.Node, t.Hosts, t.Refused = table.Node, table.Hosts, map[routing.RouteID]bool{}
 	for _, route := range table.Routes {
 		if table.Refuses(route) {

@@ -29,6 +29,7 @@ func (c *scratchSite) giveNames(ctx context.Context) error {
 	for _, name := range c.Names {
 		if m, ok := c.listenerOf(name); ok {
 			table.Redirects = append(table.Redirects, redirectsTo(m, name.Address, c.entranceOf(m))...)
+			table.Presences = append(table.Presences, routing.Presence{Address: name.Address, Nodes: []string{c.agent.cfg.Node}})
 		}
 	}
 	return cmp.Or(hosts.Write(c.Dir, c.Names), k.SetNetwork(ctx, table, 0, dnsPort))

@@ -40,6 +40,8 @@ type builder struct {
 	lastSlot Slot
 	networks map[string]map[string][]string // of containers, by system and service
 	members  map[string][]string            // the systems in each network
+
+	hasContainers bool // on this node
 }
 
 // Build returns the table of a node. Routes keep the numbers that they have in the previous table.
@@ -59,6 +61,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 			b.down = append(b.down, id)
 		}
 	}
+	b.hasContainers = hasContainers(s, local.Node)
 	services := listening(s)
 	b.findNetworks(services)
 	for _, v := range services { // first, so that no instance takes the address of a service
@@ -133,6 +136,7 @@ func (b *builder) freeAddress(name string) netip.Addr {
 
 func (b *builder) addName(name Name, instances []*state.Instance) {
 	b.table.Names = append(b.table.Names, name)
+	firstRoute := len(b.table.Routes)
 	byPort := map[string][]*state.Instance{}
 	for _, r := range instances {
 		for port := range r.Spec.Ports {
@@ -149,6 +153,9 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 	}
 	if containers := those(instances, isContainer); len(containers) > 0 {
 		b.addAnyPort(name, containers)
+	}
+	if b.hasContainers {
+		b.addPresence(name, instances, b.table.Routes[firstRoute:])
 	}
 }
 

@@ -24,6 +24,8 @@ type Table struct {
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 	// Internal has the full names of this node's containers that may connect only to services.
 	Internal []string `json:"internal,omitempty"`
+	// Presences say which virtual addresses answer a ping. Only a node with containers has them.
+	Presences []Presence `json:"presences,omitempty"`
 	// Hairpins lead the services of a system to a node that serves its hosts. They have real addresses, and no Full names.
 	Hairpins []Name `json:"hairpins,omitempty"`
 	// Mirrors has, for each system whose services work on a mirror, the id of the node that has it in custody, or "".

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -32,6 +33,12 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
 	defer cancel()
+	if !datagrams && asked.Addr() == state.VirtualAddress(g.Name) {
+		// A container reaches itself under all its names, also before it is healthy and while its predecessor still serves.
+		if c, err := g.Dial(ctx, false, netip.Addr{}, asked.Port()); err == nil {
+			return c, nil
+		}
+	}
 	c, err = g.set.Enter(ctx, handoff.Entry{Instances: way.Instances, Port: asked.Port(), Datagrams: datagrams})
 	switch {
 	case err == nil:

@@ -51,10 +51,12 @@ type Gateway struct {
 	tcp          *net.TCPListener
 	udp          *net.UDPConn
 	raw          *net.IPConn // sees and repeats SYNs
+	icmp         *net.IPConn // gets echo requests, and sends their replies
 
 	mu      sync.Mutex // guards what follows
 	pending map[ends]*attempt
 	flows   map[ends]*flow
+	pings   map[pingKey]*ping
 
 	reported      map[string]bool // the refused ports that its log has named
 	reportedSince time.Time

@@ -28,6 +28,8 @@ func (toLoopback) NodePort(localsock.Protocol, netip.AddrPort, string) sockhook.
 	return sockhook.PortOpen
 }
 
+func (toLoopback) Presence(string, string, netip.Addr) routing.Presence { return routing.Presence{} }
+
 func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {

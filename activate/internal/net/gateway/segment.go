@@ -25,7 +25,7 @@ const dropPacket, keepPacket = 0, math.MaxUint32
 // filterSYNs decides about the container's SYNs, and about all other packets. The SYNs that the gateway repeats have a mark.
 func filterSYNs(c syscall.Conn, tcpOffset, syn, other uint32) error {
 	const mark = math.MaxUint32 - 0x1000 + 1 + 20 // SKF_AD_OFF + SKF_AD_MARK
-	code := []unix.SockFilter{
+	return attachFilter(c, []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: tcpOffset + tcpFlags},
 		{Code: unix.BPF_ALU | unix.BPF_AND, K: flagSYN | flagACK},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: flagSYN, Jf: 3},
@@ -33,7 +33,10 @@ func filterSYNs(c syscall.Conn, tcpOffset, syn, other uint32) error {
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: 0, Jf: 1},
 		{Code: unix.BPF_RET, K: syn},
 		{Code: unix.BPF_RET, K: other},
-	}
+	})
+}
+
+func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
 	return control(c, func(fd int) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
 	})
@@ -65,12 +68,16 @@ func (s segment) refusal() segment {
 func (s segment) seal() {
 	check := s[ipHeader+tcpCheck:][:2]
 	clear(check)
-	sum := unix.IPPROTO_TCP + len(s) - ipHeader
-	for i, b := range s[ipSource:] {
-		sum += int(b) << (8 - i%2*8)
+	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeader), s[ipSource:]))
+}
+
+// checksum returns the internet checksum (RFC 1071) of at most 64 KiB of data, beginning with the given sum.
+func checksum(sum uint32, data []byte) uint16 {
+	for i, b := range data {
+		sum += uint32(b) << (8 - i%2*8)
 	}
 	for sum > math.MaxUint16 {
 		sum = sum>>16 + sum&math.MaxUint16
 	}
-	binary.BigEndian.PutUint16(check, ^uint16(sum))
+	return ^uint16(sum)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/localsock"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
@@ -31,6 +32,7 @@ const (
 type Rules interface {
 	Route(system, caller string, asked netip.AddrPort) (_ sockhook.Way, allowed bool)
 	NodePort(protocol localsock.Protocol, to netip.AddrPort, host string) sockhook.NodePort
+	Presence(system, caller string, virtual netip.Addr) routing.Presence
 }
 
 // Set is the gateways of one keeper. Safe for concurrent use.
@@ -39,6 +41,8 @@ type Set struct {
 	log            func(start, line string)
 	pool           *splice.Pool
 	streams, flows budget
+	pings          budget
+	dialICMP       func(context.Context, netip.Addr) (net.Conn, error)
 	arriving       sync.RWMutex // held for reading while a handshake begins
 	handshakes     atomic.Int64 // connections that a container may have, and the pool has not
 
@@ -46,6 +50,7 @@ type Set struct {
 	byStart    map[string]*Gateway
 	byInstance map[string]*Gateway
 	listened   map[netip.AddrPort]bool // ports of services that have accepted a connection
+	pingIDs    map[uint16]bool         // the identifiers that pings have on the machine
 }
 
 // NewSet returns a Set without gateways. log writes a line to the log of a container.
@@ -54,7 +59,8 @@ func NewSet(rules Rules, log func(start, line string)) *Set {
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	affordable := files.Cur / 8
 	return &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
-		streams: budget{free: int(min(maxStreams, affordable))}, flows: budget{free: int(min(maxFlows, affordable/2))}}
+		streams: budget{free: int(min(maxStreams, affordable))}, flows: budget{free: int(min(maxFlows, affordable/2))},
+		pings: budget{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
 }
 
 // Open gives a network to the namespace of a container.
@@ -63,11 +69,16 @@ func (s *Set) Open(o Owner, namespace *os.File) (*Gateway, error) {
 }
 
 func (s *Set) add(o Owner, fill func(*Gateway) error) (*Gateway, error) {
-	g := &Gateway{Owner: o, set: s, pending: map[ends]*attempt{}, flows: map[ends]*flow{}}
+	g := &Gateway{Owner: o, set: s, pending: map[ends]*attempt{}, flows: map[ends]*flow{}, pings: map[pingKey]*ping{}}
 	g.ctx, g.end = context.WithCancel(context.Background())
 	if err := fill(g); err != nil {
 		g.close()
 		return nil, fmt.Errorf("set up the container's network: %w", err)
+	}
+	if err := g.listenForPings(); err == nil {
+		go g.repeat(g.takePing)
+	} else { // TCP and UDP work without it. The keeper's lock, which log needs, may be held by the caller
+		go s.log(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -37,6 +37,7 @@ type Hooks struct {
 	containers     map[netip.AddrPort]routing.Redirect // see Table.forContainers
 	internal       []string                            // as in Table
 	closeNodePorts bool                                // as in Table
+	presences      map[netip.Addr]routing.Presence     // see Table.presencesByAddress
 }
 
 // New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
@@ -98,6 +99,7 @@ func (h *Hooks) Set(t Table) error {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
 	h.containers, h.internal, h.closeNodePorts = t.forContainers(), t.Internal, t.CloseNodePorts
+	h.presences = t.presencesByAddress()
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
@@ -197,6 +199,7 @@ type Kept struct {
 	Containers     map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
 	Internal       []string                            `json:"internal,omitempty"`
 	CloseNodePorts bool                                `json:"close_node_ports,omitempty"`
+	Presences      map[netip.Addr]routing.Presence     `json:"presences,omitempty"`
 }
 
 // Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
@@ -207,6 +210,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 		return Kept{}, nil
 	}
 	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal, CloseNodePorts: h.closeNodePorts}
+	kept.Presences = h.presences
 	for name, m := range h.kernel.maps() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -224,6 +228,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
 	h.containers, h.internal, h.closeNodePorts = kept.Containers, kept.Internal, kept.CloseNodePorts
+	h.presences = kept.Presences
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}

@@ -30,6 +30,9 @@ type Table struct {
 	// These are as in routing.Table.
 	Internal       []string `json:"internal,omitempty"`
 	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
+
+	// Presences are those of routing.Table.LivePresences.
+	Presences []routing.Presence `json:"presences,omitempty"`
 }
 
 // Check returns an error if t is invalid.
