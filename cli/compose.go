@@ -96,6 +96,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	var err error
 	if c.compose.load == nil {
 		c.compose.project = compose.Load(ctx, opts)
+		c.compose.project.StartIfUnready = true
 		c.compose.project.SecondCopy = true // as for a new project
 		c.compose.project.WritableFiles = true
 		c.compose.project.Nodes = []api.ContainerRights{{}} // as for a node without flags

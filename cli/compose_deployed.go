@@ -63,6 +63,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	project.MayBeDeployed = !has.KeepsProjects
 	project.WritableFiles = has.WritableFiles
 	op.options.configure(project, op.rebuild)
+	project.StartIfUnready = has.StartIfUnready
 	return project, nil
 }
 

@@ -103,7 +103,7 @@ func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
 	return func(ev api.WatchEvent) bool {
 		for _, in := range ev.Status.Instances {
 			// A retry can begin between two events, so the reason of the deployment counts too.
-			if !in.Obsolete && (in.Phase == api.PhaseFailed || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
+			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
 				block(in.Service)
 			}
 		}

@@ -203,6 +203,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordRecovery()
 	s.recordLosses()
 	s.recordCuts()
+	s.recordUnreadyAndProtocols()
 	s.recordKnownPorts()
 
 	out := recordedLog{Entries: s.entries}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -259,7 +260,7 @@ func (a *address) lookAgain() {
 func (a *address) find() (unsettled bool) {
 	a.leading = nil
 	for _, target := range a.spec.Targets {
-		if !target.joins(a.leading) || !a.t.starts.Alive(target.ID) {
+		if !target.takes(state.TCP) || !target.joins(a.leading) || !a.t.starts.Alive(target.ID) {
 			continue
 		}
 		if r, ok := a.routeTo(target); ok {

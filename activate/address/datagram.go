@@ -261,7 +261,7 @@ func (a *address) datagramTarget(client visit) (to Target, hold time.Duration) {
 	a.called = time.Now()
 	a.flowTurn++
 	to, ok := a.findReceiver()
-	if ok || len(a.leading) > 0 { // or the service is up and uses TCP only
+	if ok || len(a.leading) > 0 && a.leading[0].takes(state.UDP) { // or the service is up and uses TCP only
 		return to, 0
 	}
 	return to, a.spec.Hold
@@ -271,7 +271,7 @@ func (a *address) datagramTarget(client visit) (to Target, hold time.Duration) {
 func (a *address) findReceiver() (to Target, ok bool) {
 	var chosen []route
 	for _, t := range a.spec.Targets {
-		if t.joins(chosen) && a.t.starts.Alive(t.ID) && a.receives(t) {
+		if t.takes(state.UDP) && t.joins(chosen) && a.t.starts.Alive(t.ID) && a.receives(t) {
 			chosen = append(chosen, route{Target: t})
 		}
 	}

@@ -33,8 +33,15 @@ type Target struct {
 	Spread bool `json:"spread,omitempty"`
 	// Index tells it from its siblings: see Table.DialSibling.
 	Index int `json:"index,omitempty"`
-	// Publish says where a container answers other machines. That of the first target holds for the address.
+	// Publish says where a container answers other machines. For each protocol, that of its first target holds for the address.
 	Publish state.Publication `json:"publish,omitempty"`
+	// Protocol is the only one that the target gets, if another service has the address's other protocol; "" = both.
+	Protocol state.Protocol `json:"protocol,omitempty"`
+}
+
+// takes reports whether the target gets the traffic of a protocol.
+func (t Target) takes(protocol state.Protocol) bool {
+	return t.Protocol == "" || t.Protocol == protocol
 }
 
 // Way is how connections get from an address to its instance.

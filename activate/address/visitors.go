@@ -55,16 +55,23 @@ func (v visit) source() netip.Addr {
 	return netip.AddrFrom4([4]byte{248 | sum[0]&3, sum[1], sum[2], sum[3]})
 }
 
-func (s Spec) publication() state.Publication {
-	if len(s.Targets) == 0 {
-		return ""
+// publication returns that of the first target for TCP, or for UDP.
+func (s Spec) publication(udp bool) state.Publication {
+	protocol := state.TCP
+	if udp {
+		protocol = state.UDP
 	}
-	return s.Targets[0].Publish
+	for _, t := range s.Targets {
+		if t.takes(protocol) {
+			return t.Publish
+		}
+	}
+	return ""
 }
 
 // admits is called with mu held. The machine calls its secondary addresses from the primary one.
 func (a *address) admits(v visit) bool {
-	p := a.spec.publication()
+	p := a.spec.publication(v.at.UDP)
 	return p == "" || p.Has(v.at) || v.isLocal() || slices.Contains(a.machine, v.from)
 }
 
@@ -74,7 +81,13 @@ func (a *address) arrangeDatagrams() {
 	if len(a.spec.Targets) == 0 || a.closed || a.door.at.Addr().IsLoopback() {
 		return
 	}
-	p := a.spec.publication()
+	if a.spec.publication(false) != "" || a.spec.publication(true) != "" {
+		a.machine = localAddresses()
+	}
+	if !slices.ContainsFunc(a.spec.Targets, func(t Target) bool { return t.takes(state.UDP) }) {
+		return
+	}
+	p := a.spec.publication(true)
 	for host, d := range a.udp {
 		if host != a.door.at.Addr() && !p.Has(state.Endpoint{Address: host, UDP: true}) {
 			d.close()
@@ -84,7 +97,6 @@ func (a *address) arrangeDatagrams() {
 	if p == "" {
 		return
 	}
-	a.machine = localAddresses()
 	for _, host := range a.machine {
 		if a.udp[host] == nil && p.Has(state.Endpoint{Address: host, UDP: true}) {
 			a.openDatagrams(host)

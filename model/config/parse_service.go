@@ -94,6 +94,7 @@ func (p *parser) service(b block) {
 	d.aliases, d.networks = p.networkNames(c.has("aliases")), p.networkNames(c.has("networks"))
 	p.reach(d, c)
 	p.links(d, c)
+	p.startIfUnready(d, c.has("start_if_unready"))
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
 	}

@@ -321,10 +321,10 @@ func (c *Cluster) Unchanged(text string) {
 	}
 	holders := map[string]string{}
 	for key, r := range c.S.Reservations.All() {
-		if other, taken := holders[r.NumberKey()]; taken {
+		if other, taken := holders[r.NumberKey()+string(r.Protocol)]; taken {
 			c.t.Fatalf("%s and %s have number %s", key, other, r.NumberKey())
 		}
-		holders[r.NumberKey()] = key
+		holders[r.NumberKey()+string(r.Protocol)] = key
 	}
 }
 

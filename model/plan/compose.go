@@ -147,6 +147,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 		refuseJobs(c)
 	}
 	c.numbers = newAllotter(in.State, func(r state.Reservation) bool { return r.System == in.System })
+	c.numbers.canShare = c.canShareNumber
 	c.reserve()
 	c.checkVirtualAddresses()
 	if c.diags.HasErrors() {
@@ -369,6 +370,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	r.Guest, r.Network = s.Container, s.Network
 	r.Replicates, r.Carrier = s.Replicates(), c.in.carrier(s)
 	r.Mirrored = s.Mirrored
+	r.StartIfUnready = s.StartIfUnready
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
 	r.Exclusive = c.exclusive(s, node)
 	if r.Managed {
@@ -719,6 +721,7 @@ func (c *composer) manifest() Manifest {
 	for _, r := range all {
 		m.Instances = append(m.Instances, *r)
 	}
+	c.noteProtocols(m.Instances)
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(m.Instances, SortedValues(c.reserved))
 	m.publish(c.ingresses)

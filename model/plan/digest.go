@@ -21,6 +21,9 @@ func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservatio
 		if r.OnDemand != nil {
 			parts = append(parts, r.OnDemand)
 		}
+		if len(r.StartIfUnready) > 0 {
+			parts = append(parts, r.StartIfUnready)
+		}
 		if r.Network != nil {
 			parts = append(parts, r.Network)
 		}

@@ -54,7 +54,7 @@ func (c *composer) takenPort(s *config.Service, numbers []int, id string) string
 			return fmt.Sprintf("the service's port %d is taken by ingress %s", n, by.Ingress)
 		}
 		for _, r := range c.in.State.NumberHolders("ports", n, id) {
-			if r.System != c.in.System || r.Service != s.Name {
+			if isOther := r.System != c.in.System || r.Service != s.Name; isOther && !c.canShareNumber(c.fixedPort(s, n), r) {
 				return fmt.Sprintf("the service's port %d is taken by %s", n, holder(r))
 			}
 		}
@@ -64,14 +64,16 @@ func (c *composer) takenPort(s *config.Service, numbers []int, id string) string
 
 // posePorts keeps units with the same fixed port apart, for they may look for a node at the same time.
 func (l *layout) posePorts() {
-	units := map[int][]int{} // by port
+	users := map[int][]*config.Service{} // by port
 	for _, s := range l.services {
 		i := l.unitOf[s.Name]
 		for _, n := range l.portsToPlace(s) {
-			for _, j := range units[n] {
-				l.problem.Apart = append(l.problem.Apart, placement.Apart{A: i, B: j})
+			for _, other := range users[n] {
+				if !l.canShareNumber(l.fixedPort(s, n), l.fixedPort(other, n)) {
+					l.problem.Apart = append(l.problem.Apart, placement.Apart{A: i, B: l.unitOf[other.Name]})
+				}
 			}
-			units[n] = append(units[n], i)
+			users[n] = append(users[n], s)
 		}
 	}
 }

@@ -145,7 +145,8 @@ func (p *Plan) tellRelays(s *state.State, wanted specs) (warnings []string) {
 	byNode := map[string][]string{}
 	for _, left := range p.Release {
 		isReserved := func(r state.Reservation) bool { return r.NumberKey() == left.NumberKey() }
-		if left.Scope != state.PortFixed || !s.IsMember(left.Node) || slices.ContainsFunc(p.Reserve, isReserved) {
+		staysWithOther := len(s.NumberHolders("ports", left.Number, left.Node)) > 1
+		if left.Scope != state.PortFixed || !s.IsMember(left.Node) || staysWithOther || slices.ContainsFunc(p.Reserve, isReserved) {
 			continue
 		}
 		goesOn := func(r *state.InstanceSpec) bool {

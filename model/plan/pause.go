@@ -74,7 +74,10 @@ func newPauseFinder(s *state.State, p *Plan) *pauseFinder {
 		f.added[r.Slot()], changed[r.Key] = r, r
 		delete(f.withdrawn, r.Place())
 		for _, port := range r.Spec.Ports {
-			f.takers[portOn{port, r.Node}] = r.Service
+			isOwn := func(have state.Reservation) bool { return have.System == r.System && have.Service == r.Service }
+			if !slices.ContainsFunc(f.s.NumberHolders("ports", port, r.Node), isOwn) {
+				f.takers[portOn{port, r.Node}] = r.Service
+			}
 		}
 	}
 	for _, r := range changed {
@@ -125,7 +128,7 @@ func (f *pauseFinder) stopsFirst(r replacement, hasFiles bool) string {
 	}
 	for _, name := range state.SortedKeys(r.next.Spec.Ports) {
 		for holder := range f.s.PortHolders(r.next.Node, r.next.Spec.Ports[name]) {
-			if holder.Service != r.Service {
+			if holder.Service != r.Service && !f.s.SharesNumber(&holder, &state.Instance{InstanceSpec: *r.next}, r.next.Spec.Ports[name]) {
 				return fmt.Sprintf("it has to wait for port %d, which %s still uses", r.next.Spec.Ports[name], holder.Service)
 			}
 		}

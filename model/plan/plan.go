@@ -150,8 +150,8 @@ func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 		p.Retry = append(p.Retry, r.Key)
 		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + why}})
 	}
-	if !slices.Equal(old.After, r.After) {
-		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After})
+	if !slices.Equal(old.After, r.After) || !slices.Equal(old.StartIfUnready, r.StartIfUnready) {
+		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After, StartIfUnready: r.StartIfUnready})
 	}
 	if (old.Halted != "") != (r.Halted != "") {
 		p.halt(r)

@@ -31,11 +31,15 @@ type allotter struct {
 	counters state.Table[int]
 	moved    map[string]int  // counters that changed
 	usedUp   map[string]bool // by counter: its range has no free number, which was reported
+
+	fixedOn  map[string][]state.Reservation    // by NumberKey: the one or two holders of a fixed number on a node
+	canShare func(a, b state.Reservation) bool // nil: no two fixed ports can have one number
 }
 
 func newAllotter(s *state.State, ignore func(state.Reservation) bool) *allotter {
 	a := &allotter{shared: map[string]map[int]string{}, fixed: map[string]map[int]string{}, node: map[string]map[int]string{},
-		some: map[string]map[int]string{}, taken: map[string][]int{}, counters: s.Counters, moved: map[string]int{}, usedUp: map[string]bool{}}
+		some: map[string]map[int]string{}, taken: map[string][]int{}, counters: s.Counters, moved: map[string]int{}, usedUp: map[string]bool{},
+		fixedOn: map[string][]state.Reservation{}}
 	for id, n := range s.Nodes.All() {
 		if len(n.Taken) > 0 {
 			a.taken[id] = n.Taken
@@ -61,6 +65,7 @@ func (a *allotter) hold(r state.Reservation) {
 		put(a.shared, r.Resource)
 	case state.PortFixed:
 		put(a.fixed, r.Resource)
+		a.fixedOn[r.NumberKey()] = append(a.fixedOn[r.NumberKey()], r)
 		fallthrough
 	default:
 		put(a.node, r.Resource+"@"+r.Node)
@@ -79,6 +84,9 @@ func holder(r state.Reservation) string {
 func (a *allotter) takenFor(r state.Reservation, n int) (string, bool) {
 	if h, ok := a.shared[r.Resource][n]; ok {
 		return h, true
+	}
+	if r.Scope == state.PortFixed && a.canShareWithHolders(r, n) {
+		return "", false
 	}
 	if r.Scope != state.PortShared {
 		h, ok := a.node[r.Resource+"@"+r.Node][n]
@@ -380,6 +388,9 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 	if r.Scope == state.PortFixed {
 		if holder, taken := c.numbers.takenFor(r, r.Number); taken {
 			hint := "Choose another port number, or pin the two services to different nodes."
+			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; fixed && c.usesOtherProtocol(r) {
+				hint += " " + sharingHint
+			}
 			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; !fixed {
 				hint = fmt.Sprintf(`%s was assigned that port automatically. Choose another port number, or set other ranges in an ids "ports" block in the model of %[1]s.`, holder)
 			}

@@ -140,6 +140,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 		if service := parsed.Service(r.Service); service != nil {
 			instances[i].After, instances[i].OnDemand = slices.Clone(service.ActivatesAfter), onDemand(s, service)
 			instances[i].Network = service.Network
+			instances[i].StartIfUnready = service.StartIfUnready
 			if r.Update != nil && s.Version >= 4 {
 				instances[i].Update = withStopRule(*r.Update, service, s.Version)
 			}
@@ -153,6 +154,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 		}
 	}
 	c.keepOwners()
+	c.noteProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
 	m := Manifest{Instances: instances, Policies: policies(kept, c.in.State.Version), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)

@@ -160,7 +160,10 @@ func (x *Stakes) findRivals() {
 			oppose(s.Name, rule.Services, rule.Attribute)
 		}
 		for _, port := range x.portsToPlace(s) {
-			oppose(s.Name, byPort[port], "")
+			canShare := func(other string) bool {
+				return x.canShareNumber(x.fixedPort(s, port), x.fixedPort(x.in.Model.Service(other), port))
+			}
+			oppose(s.Name, slices.DeleteFunc(slices.Clone(byPort[port]), canShare), "")
 			byPort[port] = append(byPort[port], s.Name)
 		}
 	}

@@ -17,6 +17,8 @@ type Address struct {
 	Path      string   // for a Unix socket, its path; "" for a network port
 	Instances []string // keys of the instances that may get connections, in order of preference
 	Spread    []string // those of Instances that share the connections; nil: the first gets all
+	// Protocol is set if two services have the port's number, one for each protocol. There is then an Address for each.
+	Protocol state.Protocol
 }
 
 // Addresses returns the addresses that a node should have for the given ports, sorted by port. With no ports it returns
@@ -44,22 +46,53 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		if boundByItself(s, self, port) {
 			continue
 		}
-		at := Reachable(s, held[port])
-		slices.SortStableFunc(at, func(a, b *state.Instance) int {
-			return cmp.Or(rank(a, last)-rank(b, last), cmp.Compare(b.Claim, a.Claim))
-		})
-		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(*at[0], port)}
-		a.Path = at[0].Spec.Sockets[a.Name]
-		var open []*state.Instance
-		for _, r := range at {
-			if r.Phase == state.Active || r.Phase == state.Lost || r.ServedIn != 0 || wakes(*r) || meetsPeers(*r) { // the process of a lost instance may still run
-				a.Instances, open = append(a.Instances, r.Key), append(open, r)
+		groups := byProtocol(s, held[port], port)
+		for _, at := range groups {
+			a := addressOf(Reachable(s, at), port, last)
+			if len(groups) > 1 {
+				a.Protocol = at[0].Publication(a.Name).OnlyProtocol()
 			}
+			out = append(out, a)
 		}
-		a.Spread = spread(open, last)
-		out = append(out, a)
 	}
 	return out
+}
+
+// addressOf returns the address that leads to the given instances. Those for which last is true are tried last.
+func addressOf(at []*state.Instance, port int, last func(*state.Instance) bool) Address {
+	slices.SortStableFunc(at, func(a, b *state.Instance) int {
+		return cmp.Or(rank(a, last)-rank(b, last), cmp.Compare(b.Claim, a.Claim))
+	})
+	a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(*at[0], port)}
+	a.Path = at[0].Spec.Sockets[a.Name]
+	var open []*state.Instance
+	for _, r := range at {
+		if r.Phase == state.Active || r.Phase == state.Lost || r.ServedIn != 0 || wakes(*r) || meetsPeers(*r) { // the process of a lost instance may still run
+			a.Instances, open = append(a.Instances, r.Key), append(open, r)
+		}
+	}
+	a.Spread = spread(open, last)
+	return a
+}
+
+// byProtocol splits the instances that have a port number into the TCP and the UDP service, if two services share the number.
+// Otherwise it returns one group. An instance that has both protocols is being replaced, and keeps the port until it has stopped.
+func byProtocol(s *state.State, all []*state.Instance, port int) [][]*state.Instance {
+	var tcp, udp []*state.Instance
+	for _, r := range all {
+		switch r.Publication(r.PublishedAt(port)).OnlyProtocol() {
+		case state.TCP:
+			tcp = append(tcp, r)
+		case state.UDP:
+			udp = append(udp, r)
+		default:
+			return [][]*state.Instance{all}
+		}
+	}
+	if len(tcp) == 0 || len(udp) == 0 || !s.SharesNumber(tcp[0], udp[0], port) {
+		return [][]*state.Instance{all}
+	}
+	return [][]*state.Instance{tcp, udp}
 }
 
 // Reachable returns those instances of one node's port that its address can lead to. After a change of the node's host, the address
@@ -99,8 +132,10 @@ func wakes(r state.Instance) bool {
 	return (r.Phase == state.Starting || r.Phase == state.Sleeping) && r.Slept && r.Spec.Health == nil
 }
 
-// meetsPeers reports whether an instance gets connections before it is healthy, because it may need its peers for that.
-func meetsPeers(r state.Instance) bool { return r.HasPeers && r.Phase == state.Starting }
+// meetsPeers reports whether an instance gets connections before it is healthy, because it may need its peers or its dependents for that.
+func meetsPeers(r state.Instance) bool {
+	return r.HasPeers && r.Phase == state.Starting || r.IsUnready()
+}
 
 // CallersAfter returns when an instance on trial starts to get connections: after half of its trial. Most bad versions
 // have crashed by then, without losing a request. The second half reveals faults that only show under load.

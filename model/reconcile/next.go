@@ -82,6 +82,8 @@ type Failure struct {
 	Since time.Time
 	// Crashed says that one of the attempts had become active, and that the next needs no claim.
 	Crashed bool
+	// Early says that the last attempt ran before a dependency was ready. Such a failure is not final, whatever the restart policy.
+	Early bool
 }
 
 // Again returns when the next attempt is due. What has crashed once starts at once: it has run, so it is likely to run again.
@@ -412,10 +414,11 @@ func (t *turn) onTrial(r state.Instance) bool {
 	switch well := t.own.Well[r.Key]; {
 	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesServer(r):
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "the program has finished successfully"})
-	case !running && f.Attempts > 0:
+	case !running && f.Attempts > 0 && !f.Early:
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not last: " + f.Reason})
 	case !running:
-		return false // its lease ended
+		return false // its lease ended, or it started early
+	case t.s.HasUnreadyDependency(&r): // its health says nothing yet
 	case t.own.Ill[r.Key] != "":
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "the new instance did not stay healthy: " + t.own.Ill[r.Key]})
 	case well.IsZero():
@@ -472,7 +475,7 @@ func (t *turn) repair(r state.Instance) {
 	case r.IsJob(): // its next run starts it
 	case !r.Obsolete && Deployed(t.s, r) && !Completed(r.InstanceSpec, p) && f.Attempts >= t.startAttempts(r):
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
-	case StaysDown(r.InstanceSpec, p):
+	case StaysDown(r.InstanceSpec, p) && !f.Early:
 	case t.due(f):
 		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}
@@ -482,10 +485,13 @@ func (t *turn) repair(r state.Instance) {
 // may be waiting for something outside of the cluster, so it is retried until its start deadline. That does not apply
 // if the service is unavailable meanwhile, because its predecessor had to stop first.
 func (t *turn) startAttempts(r state.Instance) int {
+	f := t.failure(r)
+	if f.Early {
+		return f.Attempts + 1
+	}
 	if r.Job || StaysDown(r.InstanceSpec, t.own.Processes[r.Key]) {
 		return 1
 	}
-	f := t.failure(r)
 	if f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
 		return StartAttempts
 	}

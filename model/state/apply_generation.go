@@ -102,7 +102,7 @@ func numbersTaken(s *State, p Pending) string {
 	for _, part := range p.Parts {
 		for _, r := range part.Reserve {
 			for _, have := range s.NumberHolders(r.Resource, r.Number, r.Node) {
-				if have.Key() != r.Key() && !released[have.Key()] {
+				if have.Key() != r.Key() && !released[have.Key()] && !mayReserveBeside(s, r, have) {
 					return fmt.Sprintf("number %d was reserved for %s meanwhile", have.Number, have.Service)
 				}
 			}
@@ -186,6 +186,9 @@ func (t *tx) makeGeneration(p Pending) Result {
 			if r, ok := t.s.Instances.Get(o.Instance); ok {
 				unindexDependents(t.s, r.InstanceSpec)
 				r.After = o.After
+				if t.s.Version >= SidecarVersion {
+					r.StartIfUnready = o.StartIfUnready
+				}
 				indexDependents(t.s, r.InstanceSpec)
 				putInstance(t.s, r)
 				t.s.Specs = t.s.Specs.Set(r.Key, r.InstanceSpec)

@@ -189,6 +189,9 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		t.setInstance(r)
 		return Verdict{}
 	}
+	if item.Phase == Unready {
+		return t.noteUnready(r)
+	}
 	if item.Phase == Reloaded {
 		t.reloaded(r, item)
 		return Verdict{}
@@ -305,7 +308,7 @@ func reportFits(r Instance, item Report) bool {
 	switch item.Phase {
 	case Prepared:
 		return r.Phase == Planned
-	case Active:
+	case Active, Unready:
 		return r.Phase == Starting && item.Claim == r.Claim
 	case Proven:
 		return r.Phase == Active && r.Trial && item.Claim == r.Claim

@@ -246,6 +246,8 @@ type Halt struct {
 type Order struct {
 	Instance string   `cbor:"1,keyasint"`
 	After    []string `cbor:"2,keyasint"`
+	// StartIfUnready replaces that list of the instance. Since Version 24.
+	StartIfUnready []string `cbor:"68,keyasint,omitempty" json:",omitempty"`
 }
 
 // Commit makes the begun generation the newest one.

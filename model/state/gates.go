@@ -104,7 +104,7 @@ func dependenciesActive(s *State, r Instance) string {
 		if !ok {
 			return "a dependency is gone"
 		}
-		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) && !doesWithout(s, r, d) {
+		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) && !doesWithout(s, r, d) && !startsWithout(s, &r, &d) {
 			return fmt.Sprintf("%s on %s is %s", d.Service, s.NodeName(d.Node), d.Phase)
 		}
 	}
@@ -145,7 +145,7 @@ func portsFree(s *State, r Instance) string {
 	for _, name := range SortedKeys(r.Spec.Ports) {
 		n := r.Spec.Ports[name]
 		for o := range s.PortHolders(r.Node, n) {
-			if o.Key != r.Key && !beside(r, o) && !areSiblings(&r, &o) {
+			if o.Key != r.Key && !beside(r, o) && !areSiblings(&r, &o) && !s.SharesNumber(&r, &o, n) {
 				return fmt.Sprintf("port %d is still %s of %s, which is %s", n, PortName(o, n), o.Service, o.Phase)
 			}
 		}

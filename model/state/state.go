@@ -60,7 +60,7 @@ type State struct {
 	Losses       Table[Loss]        // by Loss.Key, since Version 17
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
-	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
+	Numbers    Table[string]   // index: Reservation.indexKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
 	Dependents Table[struct{}] // index: see InstanceSpec.DependentKeys
 	Moving     Table[struct{}] // index: keys of the instances that are Moving
@@ -351,6 +351,9 @@ type InstanceSpec struct {
 	NewPaths []string `cbor:"54,keyasint,omitempty" json:",omitempty"`
 	// Mirrored says that the instance is a mirror, lies on it, or works on files that do: see mirror.go. Since Version 19.
 	Mirrored bool `cbor:"70,keyasint,omitempty" json:",omitempty"`
+	// StartIfUnready names the dependencies that need not be active for this instance to start, sorted: see unready.go.
+	// It is not in the key. Since Version 24.
+	StartIfUnready []string `cbor:"65,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,
@@ -494,6 +497,8 @@ type Instance struct {
 	ServedIn uint64 `cbor:"45,keyasint,omitempty" json:",omitempty"`
 	// Reloading is nil unless its settings have changed, and its node has not confirmed them. Since Version 13.
 	Reloading *Reloading `cbor:"60,keyasint,omitempty" json:",omitempty"`
+	// UnreadyClaim is the claim for which its node has last reported Unready. Since Version 24.
+	UnreadyClaim uint64 `cbor:"66,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".
@@ -523,6 +528,8 @@ const (
 	Proven Phase = "proven"
 	// Reloaded is only reported: an active instance has its new settings, or refuses them if the report has a reason.
 	Reloaded Phase = "reloaded"
+	// Unready is only reported: the program of a starting instance runs, and is not ready yet. The instance stays Starting.
+	Unready Phase = "unready"
 
 	// Sleeping is the phase of a stopped on-demand instance. As a report it means that no client waits for the instance any more.
 	Sleeping Phase = "sleeping"
@@ -549,6 +556,9 @@ type Reservation struct {
 	Scope    PortAssign `cbor:"5,keyasint"`
 	Node     string     `cbor:"6,keyasint"` // id, for private ones
 	Number   int        `cbor:"7,keyasint"`
+	// Protocol tells apart two fixed ports with one number: see protocols.go. It is empty if the port had both protocols when the
+	// number was reserved, or if that was before Version 24.
+	Protocol Protocol `cbor:"67,keyasint,omitempty" json:",omitempty"`
 }
 
 // Key orders reservations by system and service.
@@ -564,7 +574,7 @@ func (r Reservation) Counter() string {
 	return r.Resource + "/shared"
 }
 
-// NumberKey returns the reservation's key in the Numbers index: numbers with scope private are taken on their node only.
+// NumberKey names the reservation's number: numbers with scope private are taken on their node only.
 func (r Reservation) NumberKey() string { return NumberKey(r.Resource, r.Number, r.Node) }
 
 // NumberKey names a number on a node, or in the whole network where node is "".

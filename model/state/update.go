@@ -209,7 +209,7 @@ func AwaitsTrial(s *State, r, successor *Instance) bool {
 func inTheWay(s *State, r Instance) bool {
 	for _, n := range r.Spec.Ports {
 		for o := range s.InstancesOn(r.Node, r.System, Prepared) {
-			if !o.Obsolete && o.Service != r.Service && PortName(o, n) != "" {
+			if !o.Obsolete && o.Service != r.Service && PortName(o, n) != "" && !s.SharesNumber(&r, &o, n) {
 				return true
 			}
 		}

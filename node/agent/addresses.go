@@ -58,7 +58,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	wanted := map[int]keeper.Address{}
 	ill, well := a.own.conditions()
 	for _, w := range reconcile.Addresses(s, a.node, ports, ill, well, time.Now()) {
-		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(s, w)}
+		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: append(wanted[w.Port].Targets, a.targets(s, w)...)}
 	}
 	for port, relay := range a.relay {
 		if w, ok := wanted[port]; ok {
@@ -251,7 +251,7 @@ func (a *addresses) targets(s *state.State, w reconcile.Address) []keeper.Target
 		start, ports := a.own.startOf(inst)
 		if _, away := a.away[inst]; start != "" && ports[w.Name] != 0 && !away {
 			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst),
-				Index: s.Instances.At(inst).Index, Publish: s.Instances.At(inst).Publication(w.Name)})
+				Index: s.Instances.At(inst).Index, Publish: s.Instances.At(inst).Publication(w.Name), Protocol: w.Protocol})
 		}
 	}
 	return out

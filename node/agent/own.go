@@ -355,6 +355,9 @@ func (o *own) countDeath(s *state.State, p activate.Running) bool {
 		f.Since = f.At
 	}
 	f.Completed = reconcile.Completed(r.InstanceSpec, o.seen[p.ID])
+	if f.Early = !f.Completed && s.HasUnreadyDependency(&r); f.Early {
+		f.Since = time.Time{}
+	}
 	f.Crashed = !f.Completed && r.OnDemand == nil // each waking counts anew, and writes to the log
 	o.failures[p.ID] = f
 	return !done && !f.Completed

@@ -28,7 +28,13 @@ const sampleEvery = time.Second
 func (a *Agent) startAdvised(ctx context.Context, s *state.State, r state.Instance) error {
 	work, stop := a.instances.watchProgress(ctx, r)
 	defer stop()
-	advice := process.Advice{Overtime: work.overtime}
+	defer a.watchUnready(ctx, r)()
+	advice := process.Advice{Overtime: func(ctx context.Context, age, deadline time.Duration) time.Duration {
+		if more := a.timeForSetUp(r.Key, age, deadline); more > 0 {
+			return more
+		}
+		return work.overtime(ctx, age, deadline)
+	}}
 	if r.IsJob() { // its deadline limits the run
 		advice.Overtime = nil
 	}
@@ -39,6 +45,10 @@ func (a *Agent) startAdvised(ctx context.Context, s *state.State, r state.Instan
 	err := a.instances.start(process.WithAdvice(ctx, advice), s, r)
 	if late := new(activate.NotReadyError); errors.As(err, &late) {
 		late.Last += work.outcome()
+		if now := a.cfg.Replica.State().Instances.Ref(r.Key); now != nil && now.IsUnready() && reconcile.Deployed(s, r) {
+			late.Last += "; the start was given more time so that the service could be set up"
+			return worse{err} // each further try would take as long again
+		}
 		lacksFormerPort := before.Listens() && a.instances.healthOf(&r.InstanceSpec) == nil
 		if lacksFormerPort || work.isAtLimit && reconcile.Deployed(s, r) { // each further try would keep the service down as long again
 			return worse{err}

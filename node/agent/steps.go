@@ -104,7 +104,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 // startClaimed starts what was claimed and reports it active. A failure is counted; Next decides whether to try again.
 func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instance) {
 	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await ports", a.awaitFirstPorts}, hook{"await serving", a.awaitServing}), s, r); err != nil && !isOver(r, err) {
-		a.startFailed(ctx, r, err)
+		a.startFailed(ctx, r, markEarly(s, r, err))
 		return
 	}
 	f := a.own.failure(r.Key)
@@ -127,7 +127,7 @@ func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 		r.Spec.Settings = r.Reloading.Accepted
 	}
 	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil && !isOver(r, err) {
-		a.startFailed(ctx, r, err)
+		a.startFailed(ctx, r, markEarly(s, r, err))
 		return
 	}
 	a.cfg.emit("repaired", r.InstanceSpec, "the service was started again")
@@ -152,6 +152,9 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	}
 	if errors.As(err, &worse{}) {
 		f.Attempts = reconcile.StartAttempts
+	}
+	if f.Early = errors.As(err, &early{}); f.Early {
+		f.Attempts, f.Since = 0, time.Time{} // its own time for retries begins once its dependencies are ready
 	}
 	a.own.fail(r, f)
 }

@@ -125,6 +125,8 @@ type Instance struct {
 	Ready      bool      `json:"ready"`       // it is not obsolete, and works as far as is known
 	// Dispensable says that it is lost and its service has other instances. Nothing waits for it.
 	Dispensable bool `json:"dispensable,omitempty"`
+	// NoDeadline says that it has failed in a first deployment that keeps running, and may now stay unready until the next deployment.
+	NoDeadline bool `json:"no_deadline,omitempty"`
 	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
 	Index *int `json:"index,omitempty"`
 	// Role is "primary" for the instance that has the data of a server which can have replicas.

@@ -40,6 +40,8 @@ type ImageReply struct {
 	Translation string `json:"translation,omitempty"`
 	// SecondCopy says that the data of a Compose file get a second copy by default: the system is new, or has had that from its start.
 	SecondCopy bool `json:"second_copy,omitempty"`
+	// StartIfUnready says that all nodes support the attribute start_if_unready.
+	StartIfUnready bool `json:"start_if_unready,omitempty"`
 	// KeepsProjects says that all nodes support PlanRequest.Project and the fields that follow it.
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
 	// TraefikLabels says that all nodes are of a release in which Traefik's labels become the ingress of a new project.

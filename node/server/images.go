@@ -35,6 +35,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
+	out.StartIfUnready = s.Version >= state.SidecarVersion
 	out.Translation = translationOf(s, intents)
 	out.Nodes = containerRights(s, req.System)
 	out.SecondCopy = getsSecondCopy(s, intents)

@@ -48,6 +48,8 @@ type Project struct {
 	implied string // the text of impliedFile
 	// FirstTranslation makes the model that release a471ed3 made, where that took the file.
 	FirstTranslation bool
+	// StartIfUnready says that the cluster supports that attribute, which a plain depends_on becomes.
+	StartIfUnready bool
 	// Imports makes directories with data Model.Data, and no packages.
 	Imports bool
 	// SecondCopy gives all data second_copy, unless the file says otherwise.

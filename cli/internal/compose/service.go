@@ -105,16 +105,6 @@ func (t *translator) notForJobs(s *service) {
 	}
 }
 
-func (t *translator) dependencies(s *service) {
-	var names []string
-	for _, name := range state.SortedKeys(s.DependsOn) {
-		if other := t.byName[name]; other != nil { // else it is optional, or has no replicas
-			names = append(names, other.name)
-		}
-	}
-	t.optional(s.at.in("depends_on"), "depends_on", names)
-}
-
 // instances puts replicas on one node unless the file says how to spread them, so that any cluster can run them.
 func (t *translator) instances(s *service) {
 	at, total, nodes := t.either(s, "scale", "deploy", "replicas"), s.GetScale(), 1

@@ -154,6 +154,7 @@ func (t *translator) write(images map[string]image.Config) {
 	}
 	t.ingresses()
 	t.findDirectories()
+	t.keepDeployedOrder()
 }
 
 // takesEffect reports whether the model gets something that the first translation left out. If not, it warns.

@@ -49,8 +49,10 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 		if r.Phase.Alive() {
 			by += isRunning
 		}
-		b.claim(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+isVirtualPort)
-		b.claim(redirect, virtual, r.Spec.Ports[route.Port], by)
+		if !b.sharesNumber(r, route.Port) { // else the name leads to the container as for an undeclared port, with both protocols
+			b.claim(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+isVirtualPort)
+			b.claim(redirect, virtual, r.Spec.Ports[route.Port], by)
+		}
 		if r.Guest != "" && usualPort(r) != 0 { // the real address is its server's
 			b.claim(redirect, virtual, usualPort(r), by)
 			continue
@@ -66,6 +68,11 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 			}
 		}
 	}
+}
+
+// sharesNumber reports whether the address of a container's port leads one protocol to another service.
+func (b *builder) sharesNumber(r *state.Instance, port string) bool {
+	return isContainer(r) && r.Spec.Scopes[port] == state.PortFixed && len(b.s.NumberHolders("ports", r.Spec.Ports[port], r.Node)) > 1
 }
 
 // staysHere reports whether connections may go past the proxy. Those for an instance which leaves the node may not: its address

@@ -30,7 +30,7 @@ func (b *builder) fitness(r *state.Instance) fitness {
 
 func (b *builder) ownFitness(r *state.Instance) fitness {
 	switch {
-	case r.HasPeers && r.Phase == state.Starting:
+	case r.HasPeers && r.Phase == state.Starting, r.IsUnready():
 		return doubtful
 	case !reconcile.Serves(*r):
 		return absent

@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// This file lets dependents start before a program is ready, because they may have to set it up: see model/state/unready.go.
+
+const unreadyPoll = time.Second
+
+// early is the failure of an instance that began to run before one of its dependencies was ready.
+type early struct{ error }
+
+func (e early) Unwrap() error { return e.error }
+
+// markEarly wraps the error of a start that began in State s, if a dependency was not ready then.
+func markEarly(s *state.State, r state.Instance, err error) error {
+	if s.HasUnreadyDependency(&r) {
+		return early{err}
+	}
+	return err
+}
+
+// watchUnready reports Unready for a starting instance when that is due, until stop is called.
+func (a *Agent) watchUnready(ctx context.Context, r state.Instance) (stop func()) {
+	if r.Phase == state.Active { // a repair
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for wait.For(ctx, unreadyPoll); ctx.Err() == nil; wait.For(ctx, unreadyPoll) {
+			a.reportIfUnready(ctx, r.Key)
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
+func (a *Agent) reportIfUnready(ctx context.Context, key string) {
+	s := a.cfg.Replica.State()
+	r := s.Instances.Ref(key)
+	if r == nil {
+		return
+	}
+	due, isNeeded := plan.ReportsUnreadyAt(s, r)
+	if !isNeeded {
+		return
+	}
+	if _, age, err := a.instances.mainProcess(ctx, *r); err != nil || age < due {
+		return
+	}
+	index, verdict, err := a.batch.Send(ctx, state.Report{Instance: key, Phase: state.Unready, Claim: r.Claim}, false)
+	if err != nil || verdict.Code != state.OK {
+		return // the next poll tries again
+	}
+	awaitIndex(ctx, a.cfg.Replica, index)
+	if due > 0 {
+		a.cfg.emit("warning", r.InstanceSpec, "not ready after %v, so the services that depend on it start now. They may have to set it up, so its time limit is extended", due)
+	}
+}
+
+// timeForSetUp returns how much longer a start may take because others may still have to set the program up.
+func (a *Agent) timeForSetUp(key string, age, deadline time.Duration) time.Duration {
+	s := a.cfg.Replica.State()
+	switch r := s.Instances.Ref(key); {
+	case r == nil:
+		return 0
+	case plan.RunsWhileUnready(s, r):
+		return unreadyPoll // the next deployment ends this
+	default:
+		return max(plan.DeadlineWithSetUp(s, r, deadline)-age, 0)
+	}
+}
