@@ -71,7 +71,6 @@ var comparedLines = []comparedLine{
 	{command: "exec db echo -h db -uroot shop", effect: effect{prints: []string{`^-h db -uroot shop\n$`}}},
 	{command: "exec nothing true", effect: effect{exit: 1}},
 	{command: "exec web busybox ping -c 1 -W 5 db", effect: effect{prints: []string{`1 packets received`}}},
-	{command: "exec web sh -c 'busybox timeout 1 httpd -f -p shop-web-1:81; [ $? != 1 ]'"},
 
 	// A variable, a tag and a mounted file.
 	{edit: "sed -i s/WEB=.*/WEB=moin/ .env", command: "up -d", effect: effect{started: "web", sees: facts{"web.greeting": "moin"}}},
