@@ -25,9 +25,9 @@ func TestContainersPingBindAndSetEachOtherUp_Long(t *testing.T) {
 	const serve = "exec httpd -f -h /etc"
 	const addressOfName = "$$(grep -w my_db /etc/hosts | busybox cut -d ' ' -f 1)" // httpd binds only numeric addresses
 	deployed(t, p.up(
-		service("db", "n2", "busybox nc -ll -p 80 -e touch /data/ready & exec httpd -f -p "+addressOfName+":81 -h /etc",
+		service("db", "n2", "busybox nc -ll -p 80 -e sh -c 'read line && touch /data/ready' & exec httpd -f -p "+addressOfName+":81 -h /etc",
 			"busybox wget -Y off -qO- http://My_DB:81/hostname && test -f /data/ready", `container_name: My_DB, ports: ["7001:80", "7002:81"]`)+
-			service("setup", "n1", "busybox nc db 80; "+serve, "true", `depends_on: [db], ports: ["7003:80/udp"]`)+
+			service("setup", "n1", "echo set up | busybox nc db 80; "+serve, "true", `depends_on: [db], ports: ["7003:80/udp"]`)+
 			service("web", "n1", serve, "true", `ports: ["7003:80/tcp"]`)+
 			service("apart", "n1", serve, "true", `networks: [back]`)+
 			"networks: {back: {internal: true}}\n"))
@@ -56,4 +56,6 @@ func TestContainersPingBindAndSetEachOtherUp_Long(t *testing.T) {
 		}
 		return nil
 	})
+	// The cluster's invariants know no protocols, and expect each number to be reserved once in the end.
+	deployed(t, p.up(service("web", "n1", serve, "true", `ports: ["7003:80/tcp"]`)))
 }

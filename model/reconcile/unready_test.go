@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	waitsForDB  = `depends_on = ["db"]`
-	setsUpDB    = waitsForDB + "\nstart_if_unready = [\"db\"]"
-	setupJobHCL = "service \"setup\" {\n type = \"job\"\n run { command = [\"run\"] }\n" + setsUpDB + "\n}\n"
+	waitsForDB = `depends_on = ["db"]`
+	setsUpDB   = waitsForDB + "\nstart_if_unready = [\"db\"]"
+	setupHCL   = "service \"setup\" {\n type = \"process\"\n run {\n command = [\"run\"]\n restart = \"no\"\n}\n" + setsUpDB + "\n}\n"
 )
 
-// startingDB returns a cluster in whose first deployment db is starting, and the job setup and the process web wait for it.
+// startingDB returns a cluster in whose first deployment db is starting, and the processes setup and web wait for it.
 func startingDB(t *testing.T, keepsRunning bool) *modeltest.Cluster {
 	c := modeltest.NewCluster(t, 1)
 	c.Upgrade()
-	text := modeltest.Service("db", "port \"main\" {}\nhealth { tcp = true }") + setupJobHCL + modeltest.Service("web", waitsForDB)
+	text := modeltest.Service("db", "port \"main\" {}\nhealth { tcp = true }") + setupHCL + modeltest.Service("web", waitsForDB)
 	m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text)}.Deployment()
 	if diags.HasErrors() {
 		t.Fatal(diags)

@@ -19,9 +19,9 @@ type early struct{ error }
 
 func (e early) Unwrap() error { return e.error }
 
-// markEarly wraps the error of a start that began in State s, if a dependency was not ready then.
+// markEarly wraps the error of a start that began in State s, if a dependency was not ready then. A job is never run twice.
 func markEarly(s *state.State, r state.Instance, err error) error {
-	if s.HasUnreadyDependency(&r) {
+	if !r.Job && !r.IsJob() && s.HasUnreadyDependency(&r) {
 		return early{err}
 	}
 	return err
