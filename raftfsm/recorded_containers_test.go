@@ -27,3 +27,26 @@ func (s *sim) recordUnreadyAndProtocols() {
 		s.fatal("the dependent is %s", phase)
 	}
 }
+
+// recordLastingLayer restarts a container. The gates let the new instance start only when the old one has left their common layer.
+func (s *sim) recordLastingLayer() {
+	const system = "layer"
+	node := s.admit(system)
+	var gone []string
+	for i, proposal := range []string{"deployed", "restarted"} {
+		r := state.InstanceSpec{Key: state.InstanceKey(node, proposal), System: system, Service: "web", Node: node, Update: &state.Update{}}
+		r.Spec.Launch.Container = state.Container{Enabled: true, Layer: "same"}
+		s.accept(state.Begin{Proposal: proposal, System: system, Kind: state.KindDeploy, Base: uint64(i), At: s.now},
+			state.Part{Proposal: proposal, Added: []state.InstanceSpec{r}, Gone: gone}, state.Commit{Proposal: proposal, Parts: 1})
+		s.accept(state.Reports{Node: node, Epoch: 1, Items: []state.Report{{Instance: r.Key, Phase: state.Prepared}}})
+		if gone != nil {
+			if state.CanStart(s.state, s.state.Instances.At(r.Key)) == "" {
+				s.fatal("two instances may run on one layer")
+			}
+			return
+		}
+		s.accept(state.Claims{Node: node, Epoch: 1, Items: []state.Claim{{Instance: r.Key, Phase: state.Starting, Generation: 1}}})
+		s.accept(state.Reports{Node: node, Epoch: 1, Items: []state.Report{{Instance: r.Key, Phase: state.Active, Claim: s.state.Index}}})
+		gone = []string{r.Key}
+	}
+}

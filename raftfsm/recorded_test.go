@@ -204,6 +204,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordLosses()
 	s.recordCuts()
 	s.recordUnreadyAndProtocols()
+	s.recordLastingLayer()
 	s.recordKnownPorts()
 
 	out := recordedLog{Entries: s.entries}
