@@ -24,16 +24,7 @@ type NewUse struct {
 
 // NewUses returns what the plan's system would use and has not used so far. model is the plan's model.
 func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (all []NewUse) {
-	for _, j := range p.Joinings(s) {
-		if j.Owner == p.System {
-			continue
-		}
-		use := NewUse{Use: Use{Kind: UseNetwork, Name: j.Network}, Systems: j.Systems}
-		if j.Owner != "" {
-			use.Systems = slices.Compact(slices.Sorted(slices.Values(append(use.Systems, j.Owner))))
-		}
-		all = append(all, use)
-	}
+	all = p.newNetworks(s)
 	for _, taken := range p.takenFormerPorts(s) {
 		if taken.System != p.System {
 			all = append(all, NewUse{Use: Use{Kind: UsePort, Name: fmt.Sprintf("%d on %s", taken.Number, s.NodeName(taken.Node))}, Systems: []string{taken.System}})
@@ -53,6 +44,27 @@ func (p *Plan) NewUses(s *state.State, model *config.Model, excluded []string) (
 	delete(others, p.System)
 	for _, use := range added {
 		all = append(all, NewUse{Use: use, Systems: ownersOf(use, others), ReachesAll: reachesAll(s, use, own)})
+	}
+	return all
+}
+
+// newNetworks is the part of NewUses for networks. An undeployed system counts as a member of the networks to which it will return.
+func (p *Plan) newNetworks(s *state.State) (all []NewUse) {
+	joinings := slices.DeleteFunc(p.Joinings(s), func(j Joining) bool { return j.Owner == p.System })
+	if len(joinings) == 0 {
+		return nil
+	}
+	undeployed := usesOfUndeployed(s)
+	for _, j := range joinings {
+		use := Use{Kind: UseNetwork, Name: j.Network}
+		if len(withoutPresentUses(s, p.System, []Use{use})) == 0 {
+			continue
+		}
+		systems := slices.Concat(j.Systems, ownersOf(use, undeployed))
+		if j.Owner != "" {
+			systems = append(systems, j.Owner)
+		}
+		all = append(all, NewUse{Use: use, Systems: slices.Compact(slices.Sorted(slices.Values(systems)))})
 	}
 	return all
 }
@@ -89,8 +101,7 @@ func distinctUses(uses []Use) []Use {
 	return uses
 }
 
-// withoutPresentUses removes what a system already has. That is what its instances use, and what the models use that it has
-// deployed since its last successful deployment, including that one. So a system keeps its uses while it is undeployed.
+// withoutPresentUses removes what a system already has: the uses of its instances and ingresses, and its usesOfModels.
 func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
 	remove := func(present []Use) {
 		present = distinctUses(present)
@@ -100,26 +111,45 @@ func withoutPresentUses(s *state.State, system string, wanted []Use) []Use {
 	for r := range s.SystemRefs(system) {
 		present = append(present, usesOfInstance(r.InstanceSpec)...)
 	}
-	remove(present)
-	for number := s.Systems.At(system).Intent; len(wanted) > 0; number-- {
-		in, isKept := s.Intent(system, number)
-		if !isKept {
-			break
-		}
-		if m, diags := StoredModel(config.ParseKnown, s, in); !diags.HasErrors() {
-			remove(composeParsed(s, in, m).composer().uses())
-		}
-		if in.Outcome == state.Settled && in.Kind != state.KindUndeploy {
-			break
-		}
+	if remove(present); len(wanted) > 0 { // reading the models takes longer
+		remove(usesOfModels(s, system))
 	}
 	return wanted
+}
+
+// usesOfModels returns the uses of the models that a system has deployed since its last successful deployment, including that one.
+// So a system keeps its uses while it is undeployed.
+func usesOfModels(s *state.State, system string) (uses []Use) {
+	for number := s.Systems.At(system).Intent; ; number-- {
+		in, isKept := s.Intent(system, number)
+		if !isKept {
+			return uses
+		}
+		if m, diags := StoredModel(config.ParseKnown, s, in); !diags.HasErrors() {
+			c := composeParsed(s, in, m).composer()
+			uses = slices.Concat(uses, c.uses(), c.sharedNetworks())
+		}
+		if in.Outcome == state.Settled && in.Kind != state.KindUndeploy {
+			return uses
+		}
+	}
+}
+
+// usesOfUndeployed returns, by system, what the undeployed systems would use again.
+func usesOfUndeployed(s *state.State) map[string][]Use {
+	uses := map[string][]Use{}
+	for name, sys := range s.Systems.Refs("") {
+		if in, isKept := s.Intent(name, sys.Intent); isKept && in.Kind == state.KindUndeploy {
+			uses[name] = usesOfModels(s, name)
+		}
+	}
+	return uses
 }
 
 // usesBySystem returns the uses of all systems. The instances of earlier generations count too, because their
 // files and databases are still on the nodes.
 func usesBySystem(s *state.State) map[string][]Use {
-	uses := map[string][]Use{}
+	uses := usesOfUndeployed(s)
 	for _, r := range s.Instances.Refs("") {
 		uses[r.System] = append(uses[r.System], usesOfInstance(r.InstanceSpec)...)
 	}
@@ -165,7 +195,7 @@ func (u Use) overlaps(theirs Use) bool {
 		return u.Name == theirs.Name || state.Wildcard(u.Name) == theirs.Name || state.Wildcard(theirs.Name) == u.Name
 	case UseAccount:
 		return u.Name == theirs.Name && u.Name != rootAccount
-	case UseServer, UseUpstream:
+	case UseServer, UseUpstream, UseNetwork:
 		return u.Name == theirs.Name
 	default: // a forward_auth server is meant to be shared, and reachesAll covers the other kinds
 		return false

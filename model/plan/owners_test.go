@@ -322,6 +322,29 @@ func TestASystemKeepsWhatItHas(t *testing.T) {
 	expect("while the other system is undeployed", withHostPath("/srv/media:/m"), "bob")
 }
 
+func TestUndeployedSystemKeepsItsNetworksAndHosts(t *testing.T) {
+	t.Parallel()
+	inProxy := containerWith(`shared_networks = ["proxy"]`, "")
+	for _, text := range []string{inProxy, siteWith("shop.example.org", "")} {
+		c := newAgency(t, text)
+		c.deployAs("bob", state.KindUndeploy, "")
+		if sys := c.S.Systems.At("bob"); state.CanSettle(c.S, "bob") == "" { // that ends its ingresses
+			c.Must(state.Finish{System: "bob", Intent: sys.Intent, Generation: sys.Generation, Outcome: state.Settled})
+		}
+		if got := c.needs(text); got != "bob" {
+			t.Errorf("while the other system is undeployed, this model needs %q:\n%s", got, text)
+		}
+	}
+	c := newAgency(t, inProxy)
+	c.deployAs("default", state.KindDeploy, inProxy)
+	c.Settle()
+	c.deployAs("default", state.KindUndeploy, "")
+	c.Settle()
+	if got := c.needs(inProxy); got != "" {
+		t.Errorf("to return to its network, a system needs %q", got)
+	}
+}
+
 func TestFormerPortBelongsToItsSystem(t *testing.T) {
 	t.Parallel()
 	c := newAgency(t, "")

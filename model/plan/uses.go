@@ -184,6 +184,16 @@ func (c *composer) uses() []Use {
 	return uses
 }
 
+// sharedNetworks returns the networks of the model that can lead to other systems.
+func (c *composer) sharedNetworks() (uses []Use) {
+	for _, s := range c.services {
+		for _, name := range (state.InstanceSpec{Network: s.Network}).SharedNetworks() {
+			uses = append(uses, Use{Kind: UseNetwork, Name: name})
+		}
+	}
+	return uses
+}
+
 // outwardValues evaluates the outwardSettings of a service on a node. It also returns the settings that depend on other services.
 func (c *composer) outwardValues(s *config.Service, id string) (values map[string]string, unknown []Use) {
 	values = plain(c.info[id].Containers[s.Type])
