@@ -29,7 +29,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	if !op.project.fromCluster {
 		project = compose.Load(ctx, opts)
 		if name, known := project.System(); known && op.givenSystem != nil && !op.givenSystem() {
-			system = name
+			system, opts.NamesSystem = name, true
 		}
 	}
 	has, err := op.askSupport(ctx, system)
@@ -58,12 +58,12 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	project.Nodes, project.Retranslates = has.Nodes, op.compose.retranslate
 	project.Imports = !project.FirstTranslation
 	project.SecondCopy = has.SecondCopy
-	isNew := has.TraefikLabels && opts.Deployed == nil
+	isNew := has.Sidecars && opts.Deployed == nil
 	project.IgnoresTraefik = !isNew && !op.compose.retranslate && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
 	project.MayBeDeployed = !has.KeepsProjects
-	project.WritableFiles = has.WritableFiles
+	project.WritableFiles = has.Sidecars
 	op.options.configure(project, op.rebuild)
-	project.StartIfUnready = has.StartIfUnready
+	project.StartIfUnready = has.Sidecars
 	return project, nil
 }
 

@@ -40,15 +40,12 @@ type ImageReply struct {
 	Translation string `json:"translation,omitempty"`
 	// SecondCopy says that the data of a Compose file get a second copy by default: the system is new, or has had that from its start.
 	SecondCopy bool `json:"second_copy,omitempty"`
-	// StartIfUnready says that all nodes support the attribute start_if_unready.
-	StartIfUnready bool `json:"start_if_unready,omitempty"`
 	// KeepsProjects says that all nodes support PlanRequest.Project and the fields that follow it.
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
-	// TraefikLabels says that all nodes are of a release in which Traefik's labels become the ingress of a new project.
-	TraefikLabels bool `json:"traefik_labels,omitempty"`
-	// WritableFiles says that all nodes support writable in a mount block, and create_paths.
-	WritableFiles bool `json:"writable_files,omitempty"`
-	// Nodes says what each node allows containers. It is absent until all nodes support devices, privileges and shared networks.
+	// Sidecars says that all nodes support shared networks, devices, and the attributes writable, create_paths and start_if_unready.
+	// Traefik's labels then become the ingress of a new project.
+	Sidecars bool `json:"sidecars,omitempty"`
+	// Nodes says what each node allows containers. It is absent without Sidecars.
 	Nodes []ContainerRights `json:"nodes,omitempty"`
 }
 

@@ -35,13 +35,11 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
 	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
-	out.StartIfUnready = s.Version >= state.SidecarVersion
 	out.Translation = translationOf(s, intents)
 	out.Nodes = containerRights(s, req.System)
 	out.SecondCopy = getsSecondCopy(s, intents)
 	out.KeepsProjects = s.Version >= state.ProjectFilesVersion
-	out.TraefikLabels = s.Version >= state.SidecarVersion
-	out.WritableFiles = s.Version >= state.SidecarVersion
+	out.Sidecars = s.Version >= state.SidecarVersion
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
 			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {

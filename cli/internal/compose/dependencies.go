@@ -7,6 +7,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -47,7 +48,8 @@ func (t *translator) keepDeployedOrder() {
 			origins = append(origins, t.origins[min(i, len(t.origins)-1)])
 		}
 	}
-	if string(syntax.Format([]byte(text.String()))) == deployed.Model {
+	source := func(model []byte) state.Source { return state.Source{Files: map[string][]byte{ModelFile: model}} }
+	if plan.IsSameTranslation(source(syntax.Format([]byte(text.String()))), source([]byte(deployed.Model))) {
 		t.text.Reset()
 		t.text.WriteString(text.String())
 		t.origins = origins

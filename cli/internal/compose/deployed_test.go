@@ -119,6 +119,19 @@ func TestWholeCheckoutReadsNoDeployedValue(t *testing.T) {
 	}
 }
 
+// A project that was deployed with --system may have another name than its system.
+func TestDeployedNameLeadsToNoOtherSystem(t *testing.T) {
+	t.Parallel()
+	p := load(t, "name: former\n"+web, nil)
+	d := deploy(t, p.Translate(nil))
+	write(t, p, "compose.yaml", web)
+	for namesSystem, want := range map[bool]string{true: SystemName(filepath.Base(p.Dir)), false: "former"} {
+		if got, _ := Load(t.Context(), Options{Dir: p.Dir, Deployed: d, NamesSystem: namesSystem}).System(); got != want {
+			t.Errorf("with NamesSystem %v the project is called %s, want %s", namesSystem, got, want)
+		}
+	}
+}
+
 func TestMissingFilesKeepTheirDeployedValues(t *testing.T) {
 	t.Parallel()
 	for _, missing := range []string{".env", "web.env", "optional.env", "sub/.env", "mail.env", "key.txt", "tls.key", "Settings.php", "conf", "state.db", "uploads", "motd.txt", "app", "app/Dockerfile", "db.tar"} {

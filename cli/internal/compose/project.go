@@ -41,6 +41,8 @@ type Options struct {
 	Services []string
 	// Deployed is the project's last deployment, if there is one and a cluster was asked.
 	Deployed *Deployed
+	// NamesSystem says that the name of the project chooses the system, because the command has named none.
+	NamesSystem bool
 }
 
 // Project is a Compose project that was read.
@@ -135,6 +137,9 @@ func (p *Project) read(ctx context.Context, opts Options) {
 	p.Dir = absolute(opts.Dir)
 	if p.implied = opts.Implied; p.implied != "" {
 		opts.Files = []string{impliedFile}
+	}
+	if opts.NamesSystem && SystemName(p.deployed.Name) != SystemName(filepath.Base(p.Dir)) {
+		p.deployed.Name = "" // the deployed name would lead to another system
 	}
 	p.namedEnvFiles = opts.EnvFiles
 	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
