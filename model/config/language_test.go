@@ -146,6 +146,11 @@ service "python" {
   package = "./python"
 }
 service "store" { type = "sqlite-database" }
+service "vpn" {
+  type      = "process"
+  image     = "vpn"
+  isolation = "container"
+}
 service "postgres" {
   type = "process"
   run { command = ["postgres"] }
