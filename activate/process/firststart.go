@@ -145,6 +145,10 @@ func endFirstStart(in activate.Instance, outcome error) error {
 	return outcome
 }
 
+// KeepNewVolumes makes the new volumes of an instance permanent although its program has not been ready. The agent calls it before
+// such a program gets clients, because a later start must find what those clients have written.
+func KeepNewVolumes(in activate.Instance) error { return endFirstStart(in, nil) }
+
 // refuseFirstStart is for a start without the agent, which alone could tell that it has succeeded.
 func refuseFirstStart(in activate.Instance) error {
 	return eachNewVolume(in, func(firststart.Volume, firststart.Note) error { return errors.New("it is new") })

@@ -42,6 +42,7 @@ func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
 		"of-a-release": {func(in activate.Instance) { fill(in.StateDir); launch(in); must(r.Stop(ctx, in)) }, true, 0},
 		"served":       {func(in activate.Instance) { launch(in); must(r.Start(ctx, in)); must(r.Stop(ctx, in)) }, true, 0},
 		"sibling-runs": {func(in activate.Instance) { in.ID, in.RunDir = in.ID+"2", in.RunDir+"2"; launch(in) }, true, 0},
+		"never-ready":  {func(in activate.Instance) { launch(in); must(KeepNewVolumes(in)); must(r.Stop(ctx, in)) }, true, 0},
 		"restored": {func(in activate.Instance) {
 			launch(in)
 			must(r.Stop(ctx, in))

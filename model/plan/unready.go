@@ -11,13 +11,10 @@ const UnreadyAfter = 30 * time.Second
 
 // ReportsUnreadyAt returns the age of r's program at which its node reports Unready; ok is false if no report is needed.
 func ReportsUnreadyAt(s *state.State, r *state.Instance) (age time.Duration, ok bool) {
-	switch {
-	case !s.MayBeUnready(r) || r.IsUnready():
+	if !s.MayBeUnready(r) || r.IsUnready() {
 		return 0, false
-	case RunsWhileUnready(s, r):
-		return 0, true
 	}
-	return UnreadyAfter, s.HoldsUpDependents(r)
+	return UnreadyAfter, RunsWhileUnready(s, r) || s.HoldsUpDependents(r)
 }
 
 // RunsWhileUnready reports whether r's start has no deadline. The container has failed in a first deployment, which has nothing to

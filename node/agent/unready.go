@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -52,18 +53,25 @@ func (a *Agent) reportIfUnready(ctx context.Context, key string) {
 		return
 	}
 	due, isNeeded := plan.ReportsUnreadyAt(s, r)
-	if !isNeeded {
+	hasNoDeadline := plan.RunsWhileUnready(s, r)
+	if !isNeeded && !hasNoDeadline {
 		return
 	}
-	if _, age, err := a.instances.mainProcess(ctx, *r); err != nil || age < due {
+	if _, age, err := a.instances.mainProcess(ctx, *r); err != nil || age < plan.UnreadyAfter {
 		return
+	}
+	if hasNoDeadline {
+		// The program may serve for weeks without becoming ready, and its next start must not get an empty volume.
+		if err := process.KeepNewVolumes(a.instances.withLayer(s, *r)); err != nil || !isNeeded {
+			return
+		}
 	}
 	index, verdict, err := a.batch.Send(ctx, state.Report{Instance: key, Phase: state.Unready, Claim: r.Claim}, false)
 	if err != nil || verdict.Code != state.OK {
 		return // the next poll tries again
 	}
 	awaitIndex(ctx, a.cfg.Replica, index)
-	if due > 0 {
+	if !hasNoDeadline {
 		a.cfg.emit("warning", r.InstanceSpec, "not ready after %v, so the services that depend on it start now. They may have to set it up, so its time limit is extended", due)
 	}
 }
