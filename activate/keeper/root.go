@@ -13,7 +13,8 @@ import (
 
 // op returns the operation access or container for a container, in if the spec has an image, nix if it has closures, and plain otherwise.
 func (s *Spec) op(plain, in, nix, container, access string) string {
-	if c := s.Launch.Container; c.SharesNetwork() || c.Devices != "" || c.Privileged || c.NoSeccomp {
+	hasLastingLayer := s.Root != nil && s.Root.Layer != ""
+	if c := s.Launch.Container; hasLastingLayer || c.SharesNetwork() || c.Devices != "" || c.Privileged || c.NoSeccomp {
 		return access
 	}
 	if s.Container != nil {

@@ -64,7 +64,8 @@ const (
 	opStartContainer = "start_container"
 	opArmContainer   = "arm_container"
 
-	// The same for a container with devices, privileges or a shared network. An older keeper would run a neighbour outside its tunnel.
+	// The same for a container with a lasting layer, devices, privileges or a shared network. An older keeper would ignore these
+	// settings: it would discard the container's files, or run the container outside of its sidecar's tunnel.
 	opStartAccess = "start_container_access"
 	opArmAccess   = "arm_container_access"
 

@@ -205,7 +205,8 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	}
 	work := workOf(in)
 	etc := filepath.Join(agentLayer(in), "etc")
-	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700), os.MkdirAll(etc, 0o755)); err != nil {
+	upper := filepath.Join(work, "upper") // the keeper of an earlier release expects the agent to create it
+	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700), os.Mkdir(upper, 0o755), os.MkdirAll(etc, 0o755)); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
 	for name, text := range machineFiles(files, c, in, user) {
