@@ -32,6 +32,7 @@ type editState struct {
 // offerEdits lists the edits, and asks whether to copy them. The imports must have been chosen.
 func (op *operation) offerEdits(ctx context.Context) error {
 	op.edits = editState{}
+	op.req.Restart = nil
 	m := op.compose.model
 	if m == nil || !m.HasDirectories() || op.req.Project == nil || op.options.pull == "" { // the command has no flags for edits
 		return nil
@@ -56,7 +57,7 @@ func (op *operation) offerEdits(ctx context.Context) error {
 	}
 	op.edits.accepted = edits
 	mounted := slices.DeleteFunc(slices.Clone(edits), isUnmounted)
-	op.req.Recreate = slices.Compact(slices.Sorted(slices.Values(append(op.req.Recreate, usersOf(mounted)...))))
+	op.req.Restart = usersOf(mounted)
 	op.sayf("The deployment copies these files, and restarts %s. It overwrites what a service has written to them, and a rollback does not undo that.", strings.Join(usersOf(edits), ", "))
 	return nil
 }
@@ -184,7 +185,8 @@ func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deploymen
 	if err := op.copyEdits(ctx, ch, func(compose.Edit) bool { return false }); err != nil {
 		return err
 	}
-	ch.Request.Recreate, ch.Request.Imports, ch.Request.KeepRunning = users, nil, false
+	ch.Request.Restart = users
+	ch.Request.Recreate, ch.Request.Imports, ch.Request.KeepRunning = nil, nil, false
 	ch.Approve = func(plan api.Plan) error {
 		if plan.Base == d.Generation {
 			return nil

@@ -33,7 +33,9 @@ func TestComposeEditsReachTheService_Long(t *testing.T) {
 	edit("second\n")
 	says(t, p.up(services), 0, "./conf/app.conf", "--copy-edits", "Unchanged")
 	sees("first")
+	p.prints("web", "echo kept >/own; cat /own", "kept")
 	says(t, p.up(services, "--copy-edits", "--json"), 0, `"copied_edits"`)
+	p.prints("web", "cat /own", "kept")
 	sees("second")
 	says(t, p.up(services, "--copy-edits"), 0, "Nothing was done")
 

@@ -10,13 +10,15 @@ type DeployOptions struct {
 	StartStopped bool
 	// Recreate names services that restart even if they are unchanged.
 	Recreate []string
+	// Restart is like Recreate, but the containers of these services keep their writable layers.
+	Restart []string
 }
 
 // WithOptions returns the composition of a deployment with these options.
 func (in Compose) WithOptions(opts DeployOptions) Compose {
 	in.Only = opts.Only
-	if len(opts.Recreate) > 0 {
-		in.Restart = &Restart{Services: opts.Recreate}
+	if services := slices.Concat(opts.Recreate, opts.Restart); len(services) > 0 {
+		in.Restart = &Restart{Services: services, Recreated: opts.Recreate}
 	}
 	newest, _ := in.State.Intent(in.System, in.State.Systems.At(in.System).Intent)
 	in.Halt = map[string]bool{}

@@ -20,7 +20,7 @@ func (c *composer) chooseLayer(s *config.Service, r *state.InstanceSpec) {
 		return
 	}
 	earlier := c.predecessors(s.Name, r.Node)
-	isForced := c.in.Restart.of(*r) && !c.in.Adapt // by --force-recreate
+	isForced := c.in.Restart.of(*r) && slices.Contains(c.in.Restart.Recreated, r.Service) // by --force-recreate
 	if !isForced && c.continuesContainer(s, r, earlier) {
 		return
 	}

@@ -19,6 +19,8 @@ type Restart struct {
 	// Useless says that the old instances do not serve anyway, so the new ones skip their trial.
 	Useless bool
 	Args    []string // for the run of a job
+	// Recreated names those of the Services whose containers also get a new writable layer.
+	Recreated []string
 }
 
 func (r *Restart) of(i state.InstanceSpec) bool {

@@ -405,6 +405,8 @@ type PlanRequest struct {
 	StartStopped bool `json:"start_stopped,omitempty"`
 	// Recreate names services that restart even if nothing about them has changed.
 	Recreate []string `json:"recreate,omitempty"`
+	// Restart is like Recreate, but the containers of these services keep the files that they wrote outside their volumes.
+	Restart []string `json:"restart,omitempty"`
 	// KeepRunning leaves the other services running if one fails and there is no earlier deployment to go back to.
 	KeepRunning bool `json:"keep_running,omitempty"`
 }

@@ -109,7 +109,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	}
 	compose := plan.Compose{State: s, System: system, Model: parsed, Returns: imports}
 	if s.Version >= state.ProjectFilesVersion {
-		compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate})
+		compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, Recreate: req.Recreate, Restart: req.Restart})
 		d.Scaled = compose.Scaled
 		d.KeepsRunning = req.KeepRunning && plan.HasNothingToGoBackTo(s, system)
 	}

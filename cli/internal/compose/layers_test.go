@@ -56,6 +56,13 @@ func TestLayerLastsUntilTheContainerIsReplaced(t *testing.T) {
 	if why := c.restart(); first == "" || c.layer() != first || why == "" {
 		t.Errorf("a restart changes the layer %q to %q, and stops first because %q", first, c.layer(), why)
 	}
+	before := c.Instance("web").Key
+	if _, err := c.deployWith("default", withFile, plan.DeployOptions{Restart: []string{"web"}}); err != nil {
+		t.Fatal(err)
+	}
+	if c.Settle(); c.layer() != first || c.Instance("web").Key == before {
+		t.Errorf("a deployment that restarts %s leaves %s, and changes the layer %q to %q", before, c.Instance("web").Key, first, c.layer())
+	}
 	if _, err := c.deployWith("default", withFile, plan.DeployOptions{Recreate: []string{"web"}}); err != nil {
 		t.Fatal(err)
 	}
