@@ -59,7 +59,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	project.Imports = !project.FirstTranslation
 	project.SecondCopy = has.SecondCopy
 	isNew := has.Sidecars && opts.Deployed == nil
-	project.IgnoresTraefik = !isNew && !op.compose.retranslate && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
+	project.IgnoresTraefik = !isNew && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
 	project.MayBeDeployed = !has.KeepsProjects
 	project.WritableFiles = has.Sidecars
 	op.options.configure(project, op.rebuild)
