@@ -30,7 +30,6 @@ var providerAttributes = map[state.DNSProviderKind]struct{ required, optional []
 var (
 	providerKinds  = []string{string(state.DNSCloudflare), string(state.DNSUpdate), string(state.DNSByHook)}
 	tsigAlgorithms = []string{"hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1"}
-	tsigKeyName    = regexp.MustCompile(`^([a-z0-9_-]{1,63}\.){0,8}[a-z0-9_-]{1,63}$`)
 )
 
 // ingressDNS takes the dns block out of an ingress's content, and reads it.
@@ -99,7 +98,7 @@ func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSPro
 		p.Secret, p.Server = r.secretOf(c.has("key")), r.nameServer(c.has("server"))
 		p.Algorithm = r.oneOf(c.has("algorithm"), tsigAlgorithms, tsigAlgorithms[0], "there is no algorithm %q for TSIG")
 		name, ok := r.stringOf(c.has("key_name"), "isonomia")
-		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!tsigKeyName.MatchString(p.KeyName) || len(name) > maxKeyName) {
+		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!isTSIGKeyName(p.KeyName) || len(name) > maxKeyName) {
 			r.rep.fail(c.has("key_name").expr.Range(), "Write the name that the TSIG key has in the name server's configuration.", "%.80q cannot be the name of a TSIG key", name)
 		}
 	case state.DNSByHook:
@@ -158,4 +157,9 @@ func (r *reader) floatingAddresses(a *attribute) (addresses []string) {
 		r.rep.fail(a.expr.Range(), "One IPv4 address and one IPv6 address are enough.", "an ingress has at most %d floating addresses", maxFloating)
 	}
 	return addresses
+}
+
+// isTSIGKeyName compiles its pattern at each call, because the compiled pattern is large and few models have a TSIG key.
+func isTSIGKeyName(name string) bool {
+	return regexp.MustCompile(`^([a-z0-9_-]{1,63}\.){0,8}[a-z0-9_-]{1,63}$`).MatchString(name)
 }

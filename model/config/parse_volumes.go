@@ -28,7 +28,9 @@ const (
 )
 
 // volumeName also admits the names that the volumes of images get from their paths.
-var volumeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]{0,199}$`)
+var volumeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]*$`)
+
+const maxVolumeNameLength = 200
 
 // bindDecl is a volume block or a mount block.
 type bindDecl struct {
@@ -47,7 +49,7 @@ func (s *Service) Binds() []state.Bind {
 
 func (p *parser) volume(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("volume", fmt.Sprintf("volume %q", b.name.text)))
-	if !volumeName.MatchString(b.name.text) {
+	if !volumeName.MatchString(b.name.text) || len(b.name.text) > maxVolumeNameLength {
 		p.rep.fail(b.name.at, "Use letters, digits, hyphens and underscores.", "%.80q cannot be the name of a volume", b.name.text)
 	}
 	v := state.Bind{Own: b.name.text, ReadOnly: p.read.boolOf(c.has("read_only"), false), NoSeed: !p.read.boolOf(c.has("seed"), true)}

@@ -6,7 +6,10 @@ import (
 	"strings"
 )
 
-var parameterName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}(\.[a-z_][a-z0-9_]{0,62}){0,3}$`)
+var parameterName = regexp.MustCompile(`^[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*){0,3}$`)
+
+// isTooLongForPostgreSQL reports whether an identifier exceeds the 63 bytes that PostgreSQL allows.
+func isTooLongForPostgreSQL(identifier string) bool { return len(identifier) > 63 }
 
 // ownedParameters are those that the module writes, with what a model says in their place. A final * matches any rest.
 var ownedParameters = []struct{ names, hint string }{
@@ -43,7 +46,7 @@ func PostgreSQLParameter(name string) string {
 
 // RefusedParameter returns why a model cannot give a PostgreSQLServer the setting; "" if it can.
 func RefusedParameter(name string) (why, hint string) {
-	if name = strings.ToLower(name); !parameterName.MatchString(name) {
+	if name = strings.ToLower(name); !parameterName.MatchString(name) || slices.ContainsFunc(strings.Split(name, "."), isTooLongForPostgreSQL) {
 		return "this is not a valid name for a PostgreSQL parameter", "Write the name as in postgresql.conf, for example max_connections or auto_explain.log_analyze."
 	}
 	for _, owned := range ownedParameters {
