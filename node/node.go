@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/linux/footprint"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/text/hint"
@@ -116,6 +117,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := priority.Slacken(); err != nil {
 		cfg.Log.Debug("the agent's timers are as exact as any", "err", err)
 	}
+	releasing, stop := context.WithCancel(ctx)
+	defer stop()
+	go footprint.ReleaseAfterBursts(releasing)
 	for restarted := false; ; restarted = true {
 		err := run(ctx, cfg, restarted)
 		if !errors.Is(err, errRestart) {

@@ -51,7 +51,6 @@ type keeper struct {
 	logs      map[string]*sharedLog    // by path
 	allowance logs.Allowance           // of each of them
 	watchers  map[*watcher]struct{}
-	changes   uint64 // the number of changes so far
 }
 
 type sharedLog struct {
@@ -326,17 +325,9 @@ func (k *keeper) changed(id string) {
 
 // wake is like changed, for callers that hold mu.
 func (k *keeper) wake(id string) {
-	k.changes++
 	for w := range k.watchers {
 		w.mark(id)
 	}
-}
-
-// count returns how many changes there have been.
-func (k *keeper) count() uint64 {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.changes
 }
 
 // news returns the present status of everything that has changed since the last call.

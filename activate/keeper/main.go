@@ -21,6 +21,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/linux/footprint"
 	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -130,7 +131,6 @@ func keep(h *home, children *children, left *will, how confinement, log *slog.Lo
 	if err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // an idle keeper would keep the garbage of its start for minutes
 	return attend(h, k, l, boot)
 }
 
@@ -228,7 +228,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	budget.Go(func() { k.keepBudget(ctx) })
 	go k.followNames(ctx)
 	go k.watchLease() // until run closes the timer
-	debug.FreeOSMemory()
+	go footprint.ReleaseAfterBursts(ctx)
 	waitForEnd(h, s, ends)
 	k.stopAll(func(Spec) time.Duration { return 0 })
 	k.floating.Close()
@@ -251,7 +251,7 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 	defer look.Stop()
 	save := time.NewTicker(trafficEvery)
 	defer save.Stop()
-	changes, relayed := burst{many: manyChanges}, burst{many: manyRelayed}
+	relayed := burst{many: manyRelayed}
 	for {
 		select {
 		case <-save.C:
@@ -271,15 +271,9 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 				runtime.GC() // only the second collection closes the pipes
 				runtime.GC()
 			}
-			if changes.ended(s.k.count()) {
-				debug.FreeOSMemory()
-			}
 		}
 	}
 }
-
-// manyChanges is the number of changes after which an idle keeper returns memory to the system. The runtime would take minutes.
-const manyChanges = 200
 
 // manyRelayed is the number of relayed connections after which an idle keeper closes their pipes. Each leaves up to four descriptors.
 const manyRelayed = 8

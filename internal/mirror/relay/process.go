@@ -1,16 +1,13 @@
 package relay
 
 import (
-	"bytes"
-	"fmt"
 	"net"
-	"os"
-	"runtime/debug"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/footprint"
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
@@ -25,20 +22,8 @@ func protectMemory() {
 	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0)
-	debug.FreeOSMemory()
-	unmapProgram()
+	footprint.Release() // so that only the pages that the relay uses get locked
 	_ = unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)
-}
-
-// unmapProgram drops the code that the start of the whole program has touched, so that only what the relay uses gets locked.
-func unmapProgram() {
-	maps, _ := os.ReadFile("/proc/self/maps")
-	for line := range bytes.Lines(maps) {
-		var from, to uintptr
-		if _, err := fmt.Sscanf(string(line), "%x-%x r-xp", &from, &to); err == nil && bytes.ContainsRune(line, '/') {
-			_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED)
-		}
-	}
 }
 
 // process runs one end for the latest Pair.

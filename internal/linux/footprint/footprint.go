@@ -1,0 +1,96 @@
+//go:build linux
+
+// Package footprint returns memory to the kernel that a long-running process needed only for its start, or for a burst of work.
+package footprint
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	sampleInterval = 3 * time.Second
+	minBurstBytes  = 4 << 20 // allocating less than this between two samples leaves too little garbage to matter
+	quietFraction  = 4       // a burst is over when the allocation rate has fallen to a quarter of its peak
+)
+
+// Release frees the garbage on the heap, which the Go runtime would return only after minutes, and unmaps the program's own file.
+func Release() {
+	debug.FreeOSMemory()
+	unmapProgram()
+}
+
+// ReleaseAfterBursts calls Release each time that a burst of allocations has ended, until ctx ends. The start of the process counts as
+// a burst. A steady load never causes a call, because the process would need the memory again at once.
+func ReleaseAfterBursts(ctx context.Context) {
+	ticker := time.NewTicker(sampleInterval)
+	defer ticker.Stop()
+	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	var bursts burstDetector
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		metrics.Read(allocated)
+		if bursts.hasEnded(allocated[0].Value.Uint64()) {
+			Release()
+		}
+	}
+}
+
+// burstDetector finds the ends of bursts in regular samples of the number of bytes that the process has allocated so far.
+type burstDetector struct {
+	lastTotal uint64
+	peak      uint64 // the most bytes that were allocated between two samples since the last burst ended
+}
+
+func (b *burstDetector) hasEnded(total uint64) bool {
+	recent := total - b.lastTotal
+	b.lastTotal = total
+	b.peak = max(b.peak, recent)
+	if b.peak < minBurstBytes || recent > b.peak/quietFraction {
+		return false
+	}
+	b.peak = 0
+	return true
+}
+
+// unmapProgram drops the pages of the executable file from this process. The initialisation of all packages touches tens of megabytes
+// that are never used again. The pages stay in the page cache until the kernel needs the memory, and the next access maps them again.
+func unmapProgram() {
+	program, err := os.Readlink("/proc/self/exe")
+	if err != nil {
+		return
+	}
+	smaps, _ := os.ReadFile("/proc/self/smaps") // without the list, nothing is unmapped
+	var header []byte
+	for line := range bytes.Lines(smaps) {
+		name, value, _ := bytes.Cut(line, []byte(" "))
+		if !bytes.HasSuffix(name, []byte(":")) {
+			header = line
+			continue
+		}
+		// A mapping with anonymous pages differs from the file, for example by relocations, and unmapping would undo those changes.
+		isUnchanged := string(name) == "Anonymous:" && string(bytes.TrimSpace(value)) == "0 kB"
+		if isUnchanged && bytes.HasSuffix(header, []byte(" "+program+"\n")) {
+			unmapIfReadOnly(string(header))
+		}
+	}
+}
+
+func unmapIfReadOnly(mapping string) {
+	var from, to uintptr
+	var permissions string
+	if _, err := fmt.Sscanf(mapping, "%x-%x %s", &from, &to, &permissions); err == nil && (permissions == "r-xp" || permissions == "r--p") {
+		_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED) // fails for locked pages, which then stay
+	}
+}
