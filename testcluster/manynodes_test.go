@@ -14,39 +14,65 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // BenchmarkManyNodes joins real agents, ten at a time, deploys a service to all of them, and watches the followers idle.
 // No node fails, so every election after the first and every death is a false one.
 func BenchmarkManyNodes(b *testing.B) {
-	const settle, watch = 20 * time.Second, time.Minute // of 100 nodes, each exchanges its gossip state once a minute
 	for _, size := range []int{20, 100} {
-		b.Run(strconv.Itoa(size), func(b *testing.B) {
-			for range b.N {
-				c := New(b, size, WithoutInvariants())
-				if err := c.each(c.Nodes(), pinNeighbours); err != nil {
-					b.Fatal(err)
-				}
-				began := time.Now()
-				joinInTens(b, c)
-				b.ReportMetric(time.Since(began).Seconds(), "join-s")
-				began = time.Now()
-				if err := c.Node(0).DeployDir(sleeperOnAll(b)).Failure(); err != nil {
-					b.Fatal(err)
-				}
-				b.ReportMetric(time.Since(began).Seconds(), "deploy-s")
-				time.Sleep(settle)
-				percent, kB := idleFollower(b, c, watch)
-				b.ReportMetric(percent, "follower-%cpu")
-				b.ReportMetric(kB, "follower-kB/s")
-				elections, deaths := upheavals(b, c)
-				b.ReportMetric(float64(elections-1), "elections")
-				b.ReportMetric(float64(deaths), "false-deaths")
-				b.ReportMetric(0, "ns/op")
-			}
+		b.Run(fmt.Sprint(size, "/earlier"), func(b *testing.B) {
+			measureManyNodes(b, New(b, size, WithoutInvariants(), WithAgent(release.Latest.Program(b))))
 		})
+		b.Run(fmt.Sprint(size, "/now"), func(b *testing.B) { measureManyNodes(b, New(b, size, WithoutInvariants())) })
 	}
+}
+
+func measureManyNodes(b *testing.B, c *Cluster) {
+	b.Helper()
+	const settle, watch = 20 * time.Second, time.Minute // of 100 nodes, each exchanges its gossip state once a minute
+	if err := c.each(c.Nodes(), pinNeighbours); err != nil {
+		b.Fatal(err)
+	}
+	began := time.Now()
+	joinInTens(b, c)
+	b.ReportMetric(time.Since(began).Seconds(), "join-s")
+	b.ReportMetric(float64(spentBy(b, c.Node(len(c.Nodes())-1)).cpu.Milliseconds()), "last-join-cpu-ms")
+	began = time.Now()
+	if err := c.Node(0).DeployDir(sleeperOnAll(b)).Failure(); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportMetric(time.Since(began).Seconds(), "deploy-s")
+	time.Sleep(settle)
+	percent, kB := idleFollower(b, c, watch)
+	b.ReportMetric(percent, "follower-%cpu")
+	b.ReportMetric(kB, "follower-kB/s")
+	elections, deaths := upheavals(b, c)
+	b.ReportMetric(float64(elections-1), "elections")
+	b.ReportMetric(float64(deaths), "false-deaths")
+	b.ReportMetric(0, "ns/op")
+}
+
+// BenchmarkMemory deploys 100 small servers to one node, of this build and of the latest release. After a minute it reports the resident
+// memory of the agent and the keeper together. The pages of their common executable file count once.
+func BenchmarkMemory(b *testing.B) {
+	model := Model{}
+	for i := range 100 {
+		model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i), Env: map[string]string{"JOURNAL": ""}})
+	}
+	clusters := map[string]*Cluster{"earlier": Start(b, 1, WithoutInvariants(), WithAgent(release.Latest.Program(b))), "now": Start(b, 1, WithoutInvariants())}
+	for _, c := range clusters {
+		if err := c.Node(0).DeployDir(model.Write(b)).Failure(); err != nil {
+			b.Fatal(err)
+		}
+	}
+	time.Sleep(time.Minute)
+	for name, c := range clusters {
+		kiB, _ := agentCost(b, c)
+		b.ReportMetric(float64(kiB)/1024, name+"-MiB")
+	}
+	b.ReportMetric(0, "ns/op")
 }
 
 // sleeperOnAll writes a model with a tiny package, so that a deployment measures the cluster and not the copying.
