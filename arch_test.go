@@ -137,7 +137,7 @@ func TestWorkHasAUser(t *testing.T) {
 		"activate/statedir/statedir.go":     "the machine's cp keeps owners",
 		"activate/redis/shell.go":           "the agent chooses the user of a shell",
 		"node/internal/data/drill/sandbox":  "this program, which gives each service of a drill its user",
-		"node/agent/drill_inside.go":        "the keeper of a drill",
+		"node/internal/data/drill/inside":   "the keeper of a drill",
 		"node/internal/machine/firewall.go": "only root may list the rules of a firewall",
 	}
 	for _, p := range list(t) {

@@ -395,7 +395,6 @@ func (n *Node) openAgent(context.Context) error {
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		},
-		Tally:    func(ctx context.Context, q health.TallyQuery) health.Tallies { return n.api.Tally(ctx, q) },
 		TallyAll: func(ctx context.Context, q health.TallyQuery) (health.Tallies, bool) { return n.api.TallyAll(ctx, q) }})
 	n.looks = newLooks()
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,

@@ -29,11 +29,7 @@ func (a *Agent) comeBack(ctx context.Context) {
 		}
 		err := a.host.keeper.CutLease(ctx, LeaseUntil(a.host.boottime()+reconcile.LeaseTTL))
 		if err == nil {
-			var res []state.Result
-			if res, err = a.cfg.Replica.Propose(ctx, state.ComeBack{ID: self.ID, Epoch: self.Epoch}); err == nil {
-				awaitIndex(ctx, a.cfg.Replica, res[0].Index)
-				err = res[0].Err()
-			}
+			err = proposeAndAwait(ctx, a.cfg.Replica, state.ComeBack{ID: self.ID, Epoch: self.Epoch}, 0)
 		}
 		if err != nil {
 			a.cfg.Log.Info("cannot yet report to the cluster that this node is online again", "err", err)

@@ -31,10 +31,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/chores"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/forecast"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/snapgroup"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/verify"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -53,6 +54,23 @@ func awaitIndex(ctx context.Context, r Replica, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	_, _ = r.Wait(ctx, index)
+}
+
+// proposeAndAwait proposes a command, waits briefly until the local State shows it, and returns the command's error.
+// A positive timeout limits the proposal.
+func proposeAndAwait(ctx context.Context, r Replica, cmd state.Command, timeout time.Duration) error {
+	proposing := ctx
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		proposing, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	res, err := r.Propose(proposing, cmd)
+	if err != nil {
+		return err
+	}
+	awaitIndex(ctx, r, res[0].Index)
+	return res[0].Err()
 }
 
 // awaitClaim waits until the local State shows an accepted claim, however late that is. The instance must stay busy until then.
@@ -95,9 +113,9 @@ type Config struct {
 	NewerState func(context.Context) *state.State
 	// Replace asks the leader to restart an instance that runs but does not work.
 	Replace func(ctx context.Context, r state.Instance, why string) error
-	// Tally returns the recent requests at the ingresses of all nodes. Optional.
+	// Tally is an older form of TallyAll, and is used only if TallyAll is nil.
 	Tally func(context.Context, health.TallyQuery) health.Tallies
-	// TallyAll is Tally, and reports whether all nodes have answered. Optional.
+	// TallyAll returns the recent requests at the ingresses of all nodes, and whether all nodes have answered. Optional.
 	TallyAll func(context.Context, health.TallyQuery) (health.Tallies, bool)
 	// MeshAddresses returns those of another node.
 	MeshAddresses func(node string) []string
@@ -117,6 +135,18 @@ func (c Config) emit(kind string, r state.InstanceSpec, format string, args ...a
 		format = fmt.Sprintf("index %d: %s", r.Index, format)
 	}
 	c.Emit(api.Event{Kind: kind, System: r.System, Service: r.Service, Message: fmt.Sprintf(format, args...)})
+}
+
+// tally returns the requests to a service in each period of q. Without a source of tallies, all counts are zero.
+func (c Config) tally(ctx context.Context, q health.TallyQuery) (periods []health.Tally, complete bool) {
+	switch {
+	case c.TallyAll != nil:
+		all, complete := c.TallyAll(ctx, q)
+		return all.Of(q.System, q.Service, len(q.Ages)), complete
+	case c.Tally != nil:
+		return c.Tally(ctx, q).Of(q.System, q.Service, len(q.Ages)), true
+	}
+	return make([]health.Tally, len(q.Ages)), true
 }
 
 // Agent makes this node match State.
@@ -146,9 +176,9 @@ type Agent struct {
 	batch     *reports.Batcher
 	ahead     locks.ByName // components of which a snapshot ahead of an upgrade is taken
 	paused    locks.ByName // instances that are frozen or stopped for a snapshot
-	forecasts *forecast.Forecaster
-	schedule  schedule
-	scratch   chan struct{} // capacity 1: the scratch directory is in use
+	archives  *wal.Manager
+	groups    *snapgroup.Manager
+	verifier  *verify.Verifier
 	changed   chan struct{} // capacity 1: own changed
 
 	comparisons comparisons
@@ -162,8 +192,7 @@ type Agent struct {
 
 	retrying atomic.Bool // the timer of retrySoon runs
 
-	mirrorLooks     sync.Map // of mirrorLook, by system
-	updateSnapshots sync.Map // of updateSnapshot, by component
+	mirrorLooks sync.Map // of mirrorObservation, by system
 }
 
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
@@ -179,21 +208,21 @@ func newOn(h host, cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, host: h, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, h.keeper, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	a.schedule.running, a.schedule.failed, a.scratch = map[*rpc.CutRequest]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
-	a.forecasts = forecast.New(cfg.Node, cfg.States)
-	a.schedule.ended = make(chan struct{})
-	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}
-	a.comparisons.kept.path = filepath.Join(cfg.Dir, "baselines.json")
+	a.comparisons.baselines, a.comparisons.warnings = map[baselineKey]func() health.Answer{}, map[string]string{}
+	a.comparisons.file.path = filepath.Join(cfg.Dir, "baselines.json")
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
 	a.Collations = &Collations{changed: a.Servers.changed, found: map[string]types.CollationUse{}}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
-	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
+	a.promises.held, a.promises.given = map[promiseKey]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
-	a.Replication, a.schedule.archives = a.newReplication(), a.newArchives()
+	a.Replication, a.archives = a.newReplication(), a.newWALArchiver()
 	all.replication = a.Replication
 	all.hostPaths = newPathCreator(cfg)
 	all.oneOffs.programs = process.NewOneOffs(cfg.Keeper, cfg.Log)
 	all.wake, a.Crowded = a.wake, all.own.crowded
+	all.scratch = verify.NewScratch(dir.scratch(), cfg.Log)
+	a.groups = a.newSnapshotGroups()
+	a.verifier = a.newVerifier()
 	return a
 }
 
@@ -202,10 +231,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.terms.permits.load(); err != nil {
 		return fmt.Errorf("read the leases of this node: %w", err)
 	}
-	a.sweepServers()
+	a.removeStaleServerSockets()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
-		a.takeScheduled, a.saveOldCopies, a.tendMirrors, a.verifyDue, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.groups.Run, a.saveOldCopies, a.maintainMirrors, a.verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()
@@ -255,7 +284,7 @@ func (a *Agent) loop(ctx context.Context) {
 	defer stop()
 	defer a.steps.Wait()
 	a.resumeLease(ctx)
-	a.instances.sweepOnce(ctx)
+	a.instances.cleanUpLeftoversOnce(ctx)
 	resume := sync.OnceFunc(func() {
 		a.instances.guardAll()
 		a.Locks.restore()
@@ -288,11 +317,11 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	a.observe(ctx, s)
 	a.own.cancelObsolete(s)
 	a.Locks.settle(ctx, s)
-	a.instances.followInstances(s)
+	a.instances.updateLayersAndMounts(s)
 	a.arrange(ctx, s)
 	known := a.known(s, busy)
 	if !changing {
-		a.settleTerms(ctx, s, known)
+		a.startTermChanges(ctx, s, known)
 	}
 	steps, wake := reconcile.Next(s, a.cfg.Node, known, time.Now())
 	a.own.setDue(wake)
@@ -315,8 +344,8 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 
 // arrange gives the keeper the terms of the leases, the routes and the addresses.
 func (a *Agent) arrange(ctx context.Context, s *state.State) {
-	untold := len(a.terms.permits.all()) > 0 && a.extend(ctx) != nil
-	a.followRoutes(ctx, s)
+	untold := len(a.terms.permits.all()) > 0 && a.sendTermsToKeeper(ctx) != nil
+	a.updateRoutes(ctx, s)
 	if a.addresses.arrange(ctx, s, nil) || untold {
 		a.retrySoon()
 	}
@@ -436,12 +465,12 @@ func (a *Agent) Addresses(ctx context.Context) ([]keeper.AddressStatus, error) {
 func (a *Agent) Observed() map[string]Observation {
 	s, leases := a.cfg.Replica.State(), a.leased()
 	all := a.own.observed(s)
-	a.schedule.tellFailures(s, all)
-	a.tellLags(s, all)
-	a.tellMirrors(s, all)
-	a.comparisons.tellWarnings(all)
-	a.instances.tellWarnings(s, all)
-	a.instances.tellChangedFiles(s, all)
+	a.addSnapshotFailures(s, all)
+	a.addReplicaLags(s, all)
+	a.addMirrorStatus(s, all)
+	a.comparisons.addWarnings(all)
+	a.instances.addWarnings(s, all)
+	a.instances.addChangedFiles(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

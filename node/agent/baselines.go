@@ -14,38 +14,39 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// findBaseline returns what the predecessor has answered first. A fault during the deployment must not let a worse version pass,
-// so the answer outlives the agent, and the last requests stand in for a predecessor that is gone.
+// findBaseline returns the previous version's first response to a test request. A fault during the deployment must not let a worse version pass, so
+// the response is saved on disk. If the previous version is gone, its last real requests are used instead.
 func (a *Agent) findBaseline(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
-	if answer := a.comparisons.kept.get(s, r, v); answer.Reception != health.NotAsked {
+	if answer := a.comparisons.file.get(s, r, v); answer.Reception != health.NotAsked {
 		return answer
 	}
-	if answer := a.visitPredecessor(ctx, s, r, v); answer.Reception != health.NotAsked {
-		if err := a.comparisons.kept.put(s, r, v, answer); err != nil {
+	if answer := a.probePreviousVersion(ctx, s, r, v); answer.Reception != health.NotAsked {
+		if err := a.comparisons.file.put(s, r, v, answer); err != nil {
 			a.cfg.Log.Warn("cannot save the previous version's HTTP response for comparison", "service", r.Service, "err", err)
 		}
 		return answer
 	}
-	if a.cfg.Tally == nil || v.Port == everyPort {
+	if v.Port == everyPort {
 		return health.Answer{}
 	}
-	q := health.TallyQuery{System: r.System, Service: r.Service, Ages: health.AgesBefore(intentTime(s, r.System), time.Now())}
-	return health.AnswerByRequests(r, a.cfg.Tally(ctx, q).Of(r.System, r.Service, len(q.Ages)))
+	q := health.TallyQuery{System: r.System, Service: r.Service, Ages: health.AgesBefore(deploymentTime(s, r.System), time.Now())}
+	periods, _ := a.cfg.tally(ctx, q)
+	return health.AnswerByRequests(r, periods)
 }
 
-// intentTime tells a deployment from all others, even after its system was deleted.
-func intentTime(s *state.State, system string) time.Time {
+// deploymentTime returns when a system's newest deployment was requested. That time identifies the deployment, even after the system was deleted.
+func deploymentTime(s *state.State, system string) time.Time {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	return in.At
 }
 
-// keptBaselines is a file with what predecessors have answered in the newest deployment of each system.
-type keptBaselines struct {
+// baselineFile stores, for each system's newest deployment, how the previous versions of its services responded to test requests.
+type baselineFile struct {
 	path string
 	mu   sync.Mutex // guards the file
 }
 
-type keptBaseline struct {
+type storedBaseline struct {
 	System string        `json:"system"`
 	Intent time.Time     `json:"intent"`
 	Answer health.Answer `json:"answer"`
@@ -55,27 +56,27 @@ func baselineName(r state.Instance, v state.Visit) string {
 	return fmt.Sprintf("%s/%s/%s", r.System, r.Service, v.Port)
 }
 
-// read returns those that still hold. k.mu is held.
-func (k *keptBaselines) read(s *state.State) map[string]keptBaseline {
-	var all map[string]keptBaseline
+// read returns the stored baselines that belong to current deployments. The caller holds k.mu.
+func (k *baselineFile) read(s *state.State) map[string]storedBaseline {
+	var all map[string]storedBaseline
 	if content, err := os.ReadFile(k.path); err != nil || json.Unmarshal(content, &all) != nil || all == nil {
-		return map[string]keptBaseline{} // there is less to compare
+		return map[string]storedBaseline{} // a lost file only means that there is less to compare
 	}
-	maps.DeleteFunc(all, func(_ string, b keptBaseline) bool { return !b.Intent.Equal(intentTime(s, b.System)) })
+	maps.DeleteFunc(all, func(_ string, b storedBaseline) bool { return !b.Intent.Equal(deploymentTime(s, b.System)) })
 	return all
 }
 
-func (k *keptBaselines) get(s *state.State, r state.Instance, v state.Visit) health.Answer {
+func (k *baselineFile) get(s *state.State, r state.Instance, v state.Visit) health.Answer {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.read(s)[baselineName(r, v)].Answer
 }
 
-func (k *keptBaselines) put(s *state.State, r state.Instance, v state.Visit, answer health.Answer) error {
+func (k *baselineFile) put(s *state.State, r state.Instance, v state.Visit, answer health.Answer) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	all := k.read(s)
-	all[baselineName(r, v)] = keptBaseline{r.System, intentTime(s, r.System), answer}
+	all[baselineName(r, v)] = storedBaseline{r.System, deploymentTime(s, r.System), answer}
 	content, err := json.Marshal(all)
 	if err != nil {
 		return err

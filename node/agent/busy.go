@@ -13,61 +13,61 @@ import (
 )
 
 const (
-	// busyEventPause keeps an instance at the edge of its capacity from filling the events.
-	busyEventPause = 10 * time.Minute
-	// longestDoubt bounds how long a silent proxy can keep a hung instance from its restart.
-	longestDoubt = 5 * time.Minute
+	// busyEventInterval limits how often an overloaded instance emits a "busy" event.
+	busyEventInterval = 10 * time.Minute
+	// maxProxySilence limits how long a proxy that reports no request counts can delay the restart of a hung instance.
+	maxProxySilence = 5 * time.Minute
 )
 
-// timeouts is what the agent remembers of an instance's probes that time out in a row.
-type timeouts struct {
-	unexcused time.Time // since when; zero if the last probe came back in time
-	sent      uint64    // by its ports, at the last one
-	told      time.Time // of the last event
+// probeTimeouts tracks the consecutive health probes of one instance that have timed out.
+type probeTimeouts struct {
+	unexplainedSince time.Time // when the timeouts that load does not explain began; zero if the last probe answered in time
+	bytesSent        uint64    // bytes that the instance's ports had sent at the last timeout
+	lastEvent        time.Time // when the last "busy" event was emitted
 }
 
-// loadOf says whether the failure of a probe counts. health.JudgeTimeout decides.
-func (i *instances) loadOf(ctx context.Context, r state.Instance, series *timeouts, failure error, took time.Duration) health.Load {
+// judgeProbeLoad decides, with health.JudgeTimeout, whether a failed health probe counts as a failure or only shows that the instance is busy.
+func (i *instances) judgeProbeLoad(ctx context.Context, r state.Instance, series *probeTimeouts, failure error, took time.Duration) health.Load {
 	if failure == nil {
 		i.punctual.Store(r.Key, true)
 	} else {
 		i.punctual.Delete(r.Key)
 	}
-	if h := i.healthOf(&r.InstanceSpec); failure == nil || h == nil || !health.TimedOut(*h, took) {
-		series.unexcused = time.Time{}
+	if h := i.healthCheckOf(&r.InstanceSpec); failure == nil || h == nil || !health.TimedOut(*h, took) {
+		series.unexplainedSince = time.Time{}
 		return health.InTime
 	}
-	clients := i.clientsOf(ctx, r, took)
-	sent := i.sentBy(ctx, r)
-	clients.Sent = !series.unexcused.IsZero() && sent > series.sent || i.answersPools(ctx, r, took)
-	series.sent = max(series.sent, sent)
-	if series.unexcused.IsZero() {
-		series.unexcused = time.Now()
+	clients := i.clientActivity(ctx, r, took)
+	sent := i.bytesSent(ctx, r)
+	clients.Sent = !series.unexplainedSince.IsZero() && sent > series.bytesSent || i.hasAnsweredOpenConnections(ctx, r, took)
+	series.bytesSent = max(series.bytesSent, sent)
+	if series.unexplainedSince.IsZero() {
+		series.unexplainedSince = time.Now()
 	}
-	clients.Incomplete = clients.Incomplete && time.Since(series.unexcused) < longestDoubt
+	clients.Incomplete = clients.Incomplete && time.Since(series.unexplainedSince) < maxProxySilence
 	load := health.JudgeTimeout(r, clients)
 	if load != health.Busy {
 		return load
 	}
-	series.unexcused = time.Now()
-	if time.Since(series.told) > busyEventPause {
-		series.told = time.Now()
+	series.unexplainedSince = time.Now()
+	if time.Since(series.lastEvent) > busyEventInterval {
+		series.lastEvent = time.Now()
 		i.cfg.emit("busy", r.InstanceSpec, "the service's health check timed out after %v, under load; the service is not restarted while it still serves clients", took.Round(100*time.Millisecond))
 	}
 	return load
 }
 
-func (i *instances) clientsOf(ctx context.Context, r state.Instance, took time.Duration) (c health.Clients) {
+func (i *instances) clientActivity(ctx context.Context, r state.Instance, took time.Duration) (c health.Clients) {
 	s := i.cfg.Replica.State()
 	_, well := i.own.conditions()
 	ages := health.ProbeAges(took, time.Since(well[r.Key]))
 	tally := func(upstream string) []health.Tally {
-		if i.cfg.TallyAll == nil || len(s.Systems.At(r.System).Visits(r.Service)) == 0 {
+		if len(s.Systems.At(r.System).Visits(r.Service)) == 0 {
 			return make([]health.Tally, len(ages))
 		}
-		all, complete := i.cfg.TallyAll(ctx, health.TallyQuery{System: r.System, Service: r.Service, Upstream: upstream, Ages: ages})
+		periods, complete := i.cfg.tally(ctx, health.TallyQuery{System: r.System, Service: r.Service, Upstream: upstream, Ages: ages})
 		c.Incomplete = c.Incomplete || !complete
-		return all.Of(r.System, r.Service, len(ages))
+		return periods
 	}
 	c.Own = tally(r.Node)
 	c.All = tally("")
@@ -78,9 +78,9 @@ func (i *instances) clientsOf(ctx context.Context, r state.Instance, took time.D
 	return c
 }
 
-// answersPools reports whether clients that keep their connections have got an answer during a probe.
-func (i *instances) answersPools(ctx context.Context, r state.Instance, took time.Duration) bool {
-	span := took + 5*time.Second // a busy server may answer all of them at once, as Redis does
+// hasAnsweredOpenConnections reports whether the instance sent data on long-lived client connections (pools) during a health probe.
+func (i *instances) hasAnsweredOpenConnections(ctx context.Context, r state.Instance, took time.Duration) bool {
+	span := took + 5*time.Second // a busy server may answer all clients in one burst, as Redis does
 	if !r.Spec.Launch.Container.HasGateway() {
 		return process.AnsweredWithin(span, 0, slices.Collect(maps.Values(r.Spec.Ports)))
 	}
@@ -95,12 +95,12 @@ func (i *instances) answersPools(ctx context.Context, r state.Instance, took tim
 	return process.AnsweredWithin(span, pid, inside)
 }
 
-// sentBy returns the bytes of all ended connections to an instance's addresses. Probes go around those.
-func (i *instances) sentBy(ctx context.Context, r state.Instance) (bytes uint64) {
+// bytesSent returns the bytes that an instance has sent on all closed connections to its addresses. Health probes bypass those addresses.
+func (i *instances) bytesSent(ctx context.Context, r state.Instance) (bytes uint64) {
 	if i.cfg.Keeper == nil {
 		return 0
 	}
-	_, traffic, _ := i.cfg.Keeper.Measure(ctx) // without an answer nothing speaks for the instance
+	_, traffic, _ := i.cfg.Keeper.Measure(ctx) // if the keeper does not answer, the instance counts as having sent nothing
 	ports := slices.Collect(maps.Values(r.Spec.Ports))
 	for _, t := range traffic {
 		if slices.Contains(ports, t.Port) {
@@ -110,7 +110,7 @@ func (i *instances) sentBy(ctx context.Context, r state.Instance) (bytes uint64)
 	return bytes
 }
 
-func (o *own) noteTimeout(inst string, timesOut bool) {
+func (o *own) recordProbeTimeout(inst string, timesOut bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if now, ill := o.ill[inst]; ill {

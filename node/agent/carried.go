@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -10,29 +12,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// carrierOf returns the key of the custody of an instance's carrier; "" if it has none.
-func carrierOf(in activate.Instance) string {
+// carrierKey returns the custody key of the database server that hosts an instance's database (its carrier), or "" if there is none.
+func carrierKey(in activate.Instance) string {
 	if !in.Carried {
 		return ""
 	}
-	service, typ := splitStateName(filepath.Base(filepath.Dir(in.CarrierSockets)))
+	service, typ := splitDataDirName(filepath.Base(filepath.Dir(in.CarrierSockets)))
 	return state.CustodyKey(in.System, service, typ)
 }
 
-// carrierSockets returns Instance.CarrierSockets for the key of a carrier's custody.
+// carrierSockets returns the socket directory of the database server (carrier) with the given custody key.
 func (i *instances) carrierSockets(carrier string) string {
 	_, _, typ := state.SplitCustodyKey(carrier)
 	if module, ok := modulesWith[activate.Carrier](i.modules)[typ]; ok {
 		return module.Sockets(i.dir.server(carrier))
 	}
-	return i.dir.server(carrier) // nothing listens there, whereas "" would lead to the machine's server
+	return i.dir.server(carrier) // nothing listens at this path, whereas "" would select the machine's own database server
 }
 
-// restoreEpoch returns the epoch for the marker of a restore in place. A carried database returns to a node without the load that
-// ends an old marker, and finishing that restore would undo all writes since the failover. A mirror has the marker itself.
+// restoreEpoch returns the custody epoch to store in the marker file of an in-place restore. A database inside a replicated server can return to a
+// node without a load, which would clear an old marker; finishing that old restore would undo all writes since the failover. Other data needs no
+// epoch: on a mirror, the marker moves with the disk.
 func restoreEpoch(s *state.State, r state.Instance) uint64 {
 	if r.Server() == "" {
 		return 0
@@ -40,7 +44,7 @@ func restoreEpoch(s *state.State, r state.Instance) uint64 {
 	return s.Custody.At(r.CustodyKey()).Epoch
 }
 
-// stopForData is stop before a dump or a restore. It closes a carried database, too.
+// stopForData stops an instance before a dump or restore. Unlike stop, it also closes a database that lives in a shared server.
 func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Instance) error {
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	in.KeepsOpen = false
@@ -50,13 +54,14 @@ func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Ins
 	return i.stopStandby(ctx, r.InstanceSpec)
 }
 
-// tellingUpgrade returns a context in which the steps of a server's major upgrade become events.
-func (i *instances) tellingUpgrade(ctx context.Context, r state.InstanceSpec) context.Context {
+// withUpgradeEvents returns a context in which each step of a database server's major upgrade is emitted as an event.
+func (i *instances) withUpgradeEvents(ctx context.Context, r state.InstanceSpec) context.Context {
 	return engine.WithSteps(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
 }
 
-// withCarried replaces the carried databases among marked with those in this node's primaries. Marks do not follow a server.
-func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
+// withCarriedDatabases replaces the server-hosted (carried) databases in marked with the databases that this node's primary servers really contain.
+// The modules' records stay on a node when a server moves, so they may be outdated.
+func (g *Garbage) withCarriedDatabases(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
 	marked = slices.DeleteFunc(marked, func(in activate.Instance) bool { return in.Carried })
 	listers := modulesWith[activate.CarriedLister](g.instances.modules)
 	for r := range g.instances.active(s) {
@@ -69,7 +74,7 @@ func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string
 			return nil, fmt.Errorf("list the databases in %s: %w", r.Service, err)
 		}
 		for _, in := range found {
-			// A mark is only a setting. Without a custody, the database may be one that an import has brought.
+			// The marker in a database is only a setting. If State records no owner (custody), an import may have brought the database.
 			if s.Custody.Has(state.CustodyKey(system, in.Service, in.Container)) {
 				in.StateDir = g.instances.dir.state(system, in.Service)
 				marked = append(marked, in)
@@ -79,16 +84,17 @@ func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string
 	return marked, nil
 }
 
-// forgetVanished ends the custody of undeployed databases that this node's primaries do not have, as after a restore of the server
-// to an earlier time. Otherwise each later deployment of one would fail for lack of its data. found is from withCarried.
-func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GCRequest, found []activate.Instance) (out []api.CollectedState) {
+// forgetVanishedDatabases gives up the ownership (custody) of undeployed databases that this node's primary servers no longer contain, as after a
+// restore of the server to an earlier time. Otherwise deploying such a database again would always fail for lack of its data. found comes from
+// withCarriedDatabases.
+func (g *Garbage) forgetVanishedDatabases(ctx context.Context, s *state.State, req api.GCRequest, found []activate.Instance) (out []api.CollectedState) {
 	for server := range g.instances.active(s) {
 		if types.Of(server.Spec.Type).Carries == "" || server.System != req.System {
 			continue
 		}
 		for _, component := range s.Carried(server.CustodyKey()) {
 			system, service, container := state.SplitCustodyKey(component)
-			there := slices.ContainsFunc(found, func(in activate.Instance) bool { return in.Service == service && carrierOf(in) == server.CustodyKey() })
+			there := slices.ContainsFunc(found, func(in activate.Instance) bool { return in.Service == service && carrierKey(in) == server.CustodyKey() })
 			if there || s.Custody.At(component).Node != g.cfg.Node || len(s.ServiceInstances(system, service)) > 0 ||
 				len(req.Services) > 0 && !slices.Contains(req.Services, service) {
 				continue
@@ -104,4 +110,27 @@ func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GC
 		}
 	}
 	return out
+}
+
+// Extract dumps one database from a snapshot of the server that hosts it, and adds that dump to the catalogue.
+func (a *Agent) Extract(ctx context.Context, s *state.State, server, database state.Instance, from state.Snapshot) (state.Snapshot, error) {
+	var d data.Dumped
+	err := context.Canceled
+	a.instances.scratch.Use(ctx, func() {
+		outer, noServer := a.instances.scratchTarget(ctx, s, server)
+		inner, noDatabase := a.instances.scratchTarget(ctx, s, database)
+		if err = cmp.Or(noServer, noDatabase); err == nil {
+			d, err = a.cfg.States.Extract(ctx, s, outer, inner, from)
+		}
+	})
+	if errors.As(err, new(*activate.LostError)) {
+		return from, &api.Error{Code: api.CodeNotFound, Where: database.Service, Message: fmt.Sprintf("the database of service %s is not in the snapshot of database server %s (%s)", database.Service, server.Service, from.Why)}
+	}
+	if err != nil {
+		return from, fmt.Errorf("cannot extract the database of service %s from the snapshot of database server %s (%s): %w", database.Service, server.Service, from.Why, err)
+	}
+	// A stray snapshot never counts as the newest data, and a worker node may add one. Setting the target time lets it expire.
+	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, cmp.Or(from.Archive.Target, from.At)
+	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
+	return snap, err
 }

@@ -89,11 +89,7 @@ func (c Catalogue) hold(ctx context.Context, snap state.Snapshot) {
 
 // recordVerification tells State of a verification. If that fails, the snapshot stays due.
 func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, v state.Verification) {
-	res, err := c.cfg.Replica.Propose(ctx, state.RecordVerification{Key: snap.Key(), ID: snap.ID, Verification: v})
-	if err == nil {
-		awaitIndex(ctx, c.cfg.Replica, res[0].Index)
-		err = res[0].Err()
-	}
+	err := proposeAndAwait(ctx, c.cfg.Replica, state.RecordVerification{Key: snap.Key(), ID: snap.ID, Verification: v}, 0)
 	if err != nil && ctx.Err() == nil {
 		c.cfg.Log.Warn("cannot record the result of a snapshot's verification", "service", snap.Service, "generation", snap.Generation, "err", err)
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	askCollationsEvery   = 15 * time.Second
-	askCollationsTimeout = time.Minute
+	collationQueryInterval = 15 * time.Second
+	collationQueryTimeout  = time.Minute
 )
 
-// Collations tracks on which libraries the indexes of this node's primaries depend. That becomes part of an attribute of the
-// node, so that the data go only where they are right.
+// Collations tracks which collation libraries the indexes of this node's PostgreSQL primaries depend on. The node announces that in an attribute, so
+// that the data only moves to nodes on which its indexes stay valid.
 type Collations struct {
 	changed chan<- struct{}
 
@@ -26,7 +26,7 @@ type Collations struct {
 	found map[string]types.CollationUse // by custody key
 }
 
-// Announcement returns the end of types.AttrPostgreSQL for the node.
+// Announcement returns the part about collations with which the node's attribute types.AttrPostgreSQL ends.
 func (c *Collations) Announcement(s *state.State, node string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,7 +34,7 @@ func (c *Collations) Announcement(s *state.State, node string) string {
 	return types.FormatCollationUses(plan.CollationsToAnnounce(s, node, c.found))
 }
 
-func (c *Collations) note(component string, use types.CollationUse) {
+func (c *Collations) recordUse(component string, use types.CollationUse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if was, known := c.found[component]; known && was == use {
@@ -51,17 +51,17 @@ func (a *Agent) watchCollations(ctx context.Context) {
 	readers, asked := modulesWith[activate.CollationReader](a.modules), map[string]time.Time{}
 	a.eachManaged(ctx, func(_ *state.State, r state.Instance) {
 		reader, has := readers[r.Spec.Type]
-		if !has || r.Phase != state.Active || time.Since(asked[r.CustodyKey()]) < askCollationsEvery {
+		if !has || r.Phase != state.Active || time.Since(asked[r.CustodyKey()]) < collationQueryInterval {
 			return
 		}
 		asked[r.CustodyKey()] = time.Now()
-		ctx, cancel := context.WithTimeout(ctx, askCollationsTimeout)
+		ctx, cancel := context.WithTimeout(ctx, collationQueryTimeout)
 		defer cancel()
 		use, err := reader.Collations(ctx, a.instances.dir.stateOf(r.InstanceSpec))
-		if err != nil { // the last answer holds
+		if err != nil { // the server's previous answer stays in effect
 			a.cfg.Log.Debug("cannot ask a database server for its collations", "service", r.Service, "err", err)
 			return
 		}
-		a.Collations.note(r.CustodyKey(), use)
+		a.Collations.recordUse(r.CustodyKey(), use)
 	})
 }

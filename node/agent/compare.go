@@ -17,65 +17,65 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// This file compares a new version of a published service with the one that it replaces. health.JudgeVisit and
-// health.JudgeRequests decide.
+// This file compares a published service's new version with the previous one (its predecessor) by test requests ("visits") and by real requests.
+// health.JudgeVisit and health.JudgeRequests make the decisions.
 
 const (
-	visitPause = 500 * time.Millisecond
-	// predecessorPatience bounds the visit of a predecessor. One that is slower is no standard.
-	predecessorPatience = 5 * time.Second
+	testRequestInterval = 500 * time.Millisecond
+	// predecessorTimeout limits a test request to the previous version. A version that is slower is not used as a baseline.
+	predecessorTimeout = 5 * time.Second
 )
 
-// comparisons is what the agent remembers of visits.
+// comparisons holds the previous versions' responses to test requests, and the warnings from comparing new versions with them.
 type comparisons struct {
-	kept keptBaselines
+	file baselineFile
 
-	mu       sync.Mutex
-	before   map[baseline]func() health.Answer
-	warnings map[string]string // by instance
+	mu        sync.Mutex
+	baselines map[baselineKey]func() health.Answer
+	warnings  map[string]string // by instance
 }
 
-// baseline names the answer of the version that a generation replaces.
-type baseline struct {
+// baselineKey identifies the response of the service version that a generation replaces.
+type baselineKey struct {
 	system, service, port string
 	generation            uint64
 }
 
-func (b baseline) isOver(s *state.State) bool {
+func (b baselineKey) isObsolete(s *state.State) bool {
 	sys, exists := s.Systems.Get(b.system)
 	settled, _ := s.Intent(b.system, sys.Settled)
 	return !exists || b.generation <= settled.Last
 }
 
-// worse is the failure of an instance that serves worse than its predecessor. No further try follows it.
-type worse struct{ error }
+// regressionError says that a new instance serves worse than the previous version. Its start is not retried.
+type regressionError struct{ error }
 
-func (w worse) Unwrap() error { return w.error }
+func (w regressionError) Unwrap() error { return w.error }
 
-// recordBaselines visits the predecessor while it still runs: it may have to stop first.
+// recordBaselines sends test requests to the previous version while that still runs, because it may have to stop before the new one starts.
 func (a *Agent) recordBaselines(ctx context.Context, s *state.State, r state.Instance) error {
 	for _, v := range health.Compared(s, r) {
 		a.baseline(ctx, s, r, v)
 	}
-	a.portsBefore(ctx, s, r)
+	a.previousPorts(ctx, s, r)
 	return nil
 }
 
-// baseline returns what the predecessor answered when the first instance of r's generation asked it.
+// baseline returns how the previous version responded when the first instance of r's generation sent it a test request.
 func (a *Agent) baseline(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Answer {
-	c, key := &a.comparisons, baseline{r.System, r.Service, v.Port, r.First}
+	c, key := &a.comparisons, baselineKey{r.System, r.Service, v.Port, r.First}
 	c.mu.Lock()
-	answer := c.before[key]
+	answer := c.baselines[key]
 	if answer == nil {
-		maps.DeleteFunc(c.before, func(b baseline, _ func() health.Answer) bool { return b.isOver(s) })
+		maps.DeleteFunc(c.baselines, func(b baselineKey, _ func() health.Answer) bool { return b.isObsolete(s) })
 		answer = sync.OnceValue(func() health.Answer { return a.findBaseline(ctx, s, r, v) })
-		c.before[key] = answer
+		c.baselines[key] = answer
 	}
 	c.mu.Unlock()
 	return answer()
 }
 
-func (a *Agent) visitPredecessor(ctx context.Context, s *state.State, r state.Instance, v state.Visit) (answer health.Answer) {
+func (a *Agent) probePreviousVersion(ctx context.Context, s *state.State, r state.Instance, v state.Visit) (answer health.Answer) {
 	old, found := health.Predecessor(s, r)
 	if !found {
 		return answer
@@ -94,9 +94,9 @@ func (a *Agent) visitPredecessor(ctx context.Context, s *state.State, r state.In
 	return answer
 }
 
-// HandleVisit visits an instance of this node, for the one that replaces it.
+// HandleVisit sends a test request to an instance on this node, on behalf of the new instance that replaces it.
 func (a *Agent) HandleVisit(ctx context.Context, q rpc.VisitRequest) (health.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, predecessorPatience)
+	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
 	defer cancel()
 	s := a.cfg.Replica.State()
 	old := s.Instances.At(q.Instance)
@@ -104,18 +104,18 @@ func (a *Agent) HandleVisit(ctx context.Context, q rpc.VisitRequest) (health.Ans
 		return health.Answer{}, nil
 	}
 	if q.Port == everyPort {
-		return a.instances.survey(ctx, old), nil
+		return a.instances.answerPortQuery(ctx, old), nil
 	}
 	v, published := s.Systems.At(q.System).VisitOf(q.Service, q.Port)
 	_, hasPort := old.Spec.Ports[q.Port]
 	if !published || !hasPort {
 		return health.Answer{}, nil
 	}
-	return a.instances.visit(ctx, s, old, v, q.Request), nil
+	return a.instances.sendTestRequest(ctx, s, old, v, q.Request), nil
 }
 
-// visit asks a running instance once.
-func (i *instances) visit(ctx context.Context, s *state.State, r state.Instance, v state.Visit, request bool) health.Answer {
+// sendTestRequest sends one HTTP request to a running instance, or only connects to it if request is false.
+func (i *instances) sendTestRequest(ctx context.Context, s *state.State, r state.Instance, v state.Visit, request bool) health.Answer {
 	m := i.modules.of(r.Spec.Type)
 	if m == nil {
 		return health.Answer{}
@@ -138,16 +138,16 @@ func (i *instances) visit(ctx context.Context, s *state.State, r state.Instance,
 	return health.Answer{Reception: health.Unready, Text: fmt.Sprintf("no response (%.200v)", err)}
 }
 
-// awaitServing returns when an instance that has started serves no worse than its predecessor. It gets no requests before.
+// awaitServing waits until a started instance serves no worse than the previous version. Until then it gets no client requests.
 func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instance) error {
 	var warnings []string
 	for _, v := range health.Compared(s, r) {
-		verdict := a.visitUntilJudged(ctx, s, r, v, a.baseline(ctx, s, r, v))
+		verdict := a.probeUntilVerdict(ctx, s, r, v, a.baseline(ctx, s, r, v))
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case verdict.Fails && health.MayFail(s, r):
-			return worse{errors.New(verdict.Why)}
+			return regressionError{errors.New(verdict.Why)}
 		case verdict.Why != "":
 			warnings = append(warnings, verdict.Why)
 		}
@@ -159,14 +159,14 @@ func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instan
 	return nil
 }
 
-func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.Instance, v state.Visit, before health.Answer) health.Verdict {
+func (a *Agent) probeUntilVerdict(ctx context.Context, s *state.State, r state.Instance, v state.Visit, before health.Answer) health.Verdict {
 	began := time.Now()
 	work, stop := a.instances.watchProgress(ctx, r)
 	defer stop()
 	timeout := max(health.JudgeVisit(r, v, health.Answer{Reception: health.Silent}, before).Patience, health.WarningPatience)
 	for {
 		limited, cancel := context.WithTimeout(ctx, timeout)
-		answer := a.instances.visit(limited, s, r, v, health.GetsRequest(r, v))
+		answer := a.instances.sendTestRequest(limited, s, r, v, health.GetsRequest(r, v))
 		cancel()
 		verdict := health.JudgeVisit(r, v, answer, before)
 		age := time.Since(began)
@@ -174,17 +174,17 @@ func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.In
 		wasHeld := verdict.Fails && a.instances.holdsOf(&r.InstanceSpec).Left(verdict.Patience) > 0
 		hasTime := age < verdict.Patience || wasHeld || mayBeMigrating && work.overtime(ctx, age, verdict.Patience) > 0
 		if hasTime && ctx.Err() == nil {
-			wait.For(ctx, visitPause)
+			wait.For(ctx, testRequestInterval)
 			continue
 		}
 		if verdict.Why == "" {
 			return verdict
 		}
-		switch now := a.visitPredecessor(ctx, a.cfg.Replica.State(), r, v); {
-		case verdict.Fails && now.Reception != health.NotAsked: // the fault may be that of something that both versions need
+		switch now := a.probePreviousVersion(ctx, a.cfg.Replica.State(), r, v); {
+		case verdict.Fails && now.Reception != health.NotAsked: // a dependency of both versions may be at fault
 			return health.JudgeVisit(r, v, answer, now)
-		case now.Reception == health.Served && before.Reception != health.Served: // it was starting, as after a boot
-			return a.visitUntilJudged(ctx, s, r, v, now)
+		case now.Reception == health.Served && before.Reception != health.Served: // the previous version was still starting, as after a boot
+			return a.probeUntilVerdict(ctx, s, r, v, now)
 		}
 		return verdict
 	}
@@ -197,8 +197,8 @@ func (c *comparisons) warn(s *state.State, inst, warning string) {
 	c.warnings[inst] = warning
 }
 
-// tellWarnings adds what the visits of new instances have found to their observations.
-func (c *comparisons) tellWarnings(all map[string]Observation) {
+// addWarnings adds the warnings from test requests to the observations of the new instances.
+func (c *comparisons) addWarnings(all map[string]Observation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for inst, warning := range c.warnings {
@@ -209,29 +209,29 @@ func (c *comparisons) tellWarnings(all map[string]Observation) {
 	}
 }
 
-// prove ends the trial of an instance that has been well.
-func (a *Agent) prove(ctx context.Context, s *state.State, r state.Instance) {
-	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // it is not probed meanwhile
+// finishTrial ends the observation period (trial) of an instance that has stayed healthy, after last checks of its ports and requests.
+func (a *Agent) finishTrial(ctx context.Context, s *state.State, r state.Instance) {
+	if a.instances.holdsOf(&r.InstanceSpec).Since(time.Now()) { // health probes pause while a mirror holds writes
 		wait.For(ctx, healthEvery)
 		return
 	}
-	if err := a.awaitLastPorts(ctx, s, r); errors.As(err, &worse{}) && ctx.Err() == nil {
+	if err := a.awaitLastPorts(ctx, s, r); errors.As(err, &regressionError{}) && ctx.Err() == nil {
 		a.giveUp(ctx, s, r, err.Error())
 		return
-	} else if err != nil { // the next turn sees what has become of it
-		wait.For(ctx, portPause)
+	} else if err != nil { // the next pass of the agent loop checks the instance again
+		wait.For(ctx, portPollInterval)
 		return
 	}
-	if why := a.failingRequests(ctx, s, r); why != "" {
+	if why := a.judgeTrialRequests(ctx, s, r); why != "" {
 		a.giveUp(ctx, s, r, why)
 		return
 	}
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Proven, Claim: r.Claim})
 }
 
-// failingRequests returns why the real requests of its trial speak against an instance, or "".
-func (a *Agent) failingRequests(ctx context.Context, s *state.State, r state.Instance) string {
-	if a.cfg.Tally == nil || len(health.Compared(s, r)) == 0 {
+// judgeTrialRequests returns why the client requests during an instance's trial show that it is failing, or "" if they do not.
+func (a *Agent) judgeTrialRequests(ctx context.Context, s *state.State, r state.Instance) string {
+	if len(health.Compared(s, r)) == 0 {
 		return ""
 	}
 	_, well := a.own.conditions()
@@ -241,7 +241,8 @@ func (a *Agent) failingRequests(ctx context.Context, s *state.State, r state.Ins
 	}
 	tally := func(upstream string) []health.Tally {
 		q := health.TallyQuery{System: r.System, Service: r.Service, Upstream: upstream, Ages: health.TrialAges(s, r, since, time.Now())}
-		return a.cfg.Tally(ctx, q).Of(r.System, r.Service, len(q.Ages))
+		periods, _ := a.cfg.tally(ctx, q)
+		return periods
 	}
 	own := tally(r.Node)
 	if !own[0].MayBeFailing() {

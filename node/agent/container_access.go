@@ -11,16 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/inside"
 )
 
 const (
-	// ownerPatience is short, because the waiting start occupies a slot that the owner's restart may need. The start is tried again.
-	ownerPatience = 20 * time.Second
-	ownerPoll     = 50 * time.Millisecond
+	// networkOwnerTimeout is short, because the waiting start occupies a step slot that the network owner's restart may need. The start is retried.
+	networkOwnerTimeout      = 20 * time.Second
+	networkOwnerPollInterval = 50 * time.Millisecond
 )
 
-// awaitNetworkOwner waits until the container whose network r shares is ready. The gates ensure that only for the first start.
-// After a crash, the owner's new network has no tunnel until the owner has set it up.
+// awaitNetworkOwner waits until the container whose network r shares is ready. The start order ensures that only for the first start. After a crash,
+// the owner's new network has no tunnel until the owner has set it up.
 func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.Instance) error {
 	owner := r.Spec.Launch.Container.NetworkOf
 	if owner == "" {
@@ -29,7 +30,7 @@ func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.I
 	isReady := func(o state.Instance) bool {
 		return o.Node == r.Node && o.Phase == state.Active && !a.own.isStarting(o.Key) && a.own.process(o.Key).Running
 	}
-	if wait.Retry(ctx, ownerPatience, ownerPoll, func() bool {
+	if wait.Retry(ctx, networkOwnerTimeout, networkOwnerPollInterval, func() bool {
 		return slices.ContainsFunc(a.cfg.Replica.State().ServiceInstances(r.System, owner), isReady)
 	}) {
 		return nil
@@ -40,9 +41,10 @@ func (a *Agent) awaitNetworkOwner(ctx context.Context, _ *state.State, r state.I
 	return fmt.Errorf("%[1]s uses the network of %[2]s, which is not running or not ready; see isonomia logs %[2]s", r.Service, owner)
 }
 
-// giveDevices tells a spec which devices the node allows. A drill gets none of them, because production may be using them.
-func (i *instances) giveDevices(s *activate.Spec) {
-	if i.cfg.Node != drillNode {
+// setAllowedDevices gives a spec the devices that the node allows. A restore drill gets only the TUN device, because production may be using the
+// others.
+func (i *instances) setAllowedDevices(s *activate.Spec) {
+	if i.cfg.Node != inside.NodeID {
 		s.AllowedDevices = i.cfg.Allowed.Devices
 		return
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// This file brings the data of a volume to an image with replicas, and back. model/state/conversion.go says when.
+// This file converts a volume's data when a PostgreSQL container gets replicas, and back when it loses them. model/state/conversion.go decides when.
 
-// conversionSource returns the component on this node with whose data r begins, if there is one.
+// conversionSource returns the data on this node from which r's data is to be converted, if there is any.
 func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ data.Target, converts bool, err error) {
 	component := s.ConversionSource(r)
 	if component == "" || s.Custody.At(component).Node != i.cfg.Node {
@@ -28,7 +28,6 @@ func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ da
 	return t, err == nil, err
 }
 
-// checkConversion refuses data that r could not take.
 func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Instance) error {
 	from, converts, err := a.instances.conversionSource(s, r.InstanceSpec)
 	if !converts {
@@ -41,22 +40,22 @@ func (a *Agent) checkConversion(ctx context.Context, s *state.State, r state.Ins
 	if err != nil {
 		return stays{fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)}
 	}
-	if savesSource(s, r, from) {
-		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // only to shorten saveSource
+	if shouldSnapshotSource(s, r, from) {
+		_, _ = a.cfg.States.Dump(ctx, s, from, data.Running) // this warm copy only shortens snapshotConversionSource
 	}
 	if server, runs := reconcile.ActiveOn(s, r.Node, r.System, from.Spec.Service, from.Spec.Container); runs && server.Replicates {
-		a.archiveBeforeSwitchover(ctx, server) // its chain ends here
+		a.archiveBeforeSwitchover(ctx, server) // the server's WAL archive ends with this conversion
 	}
 	return ctx.Err()
 }
 
-// savesSource reports whether the source gets a last snapshot. A server has its archive.
-func savesSource(s *state.State, r state.Instance, from data.Target) bool {
+// shouldSnapshotSource reports whether the source of a conversion gets a last snapshot. A database server needs none: it has its WAL archive.
+func shouldSnapshotSource(s *state.State, r state.Instance, from data.Target) bool {
 	return from.Spec.Container == types.Volume && !s.Policy(r.System, r.Service).NotAtUpgrade
 }
 
-// saveSource takes that snapshot. A failure stops nothing, since the source's files stay.
-func (a *Agent) saveSource(ctx context.Context, s *state.State, from data.Target) {
+// snapshotConversionSource takes the last snapshot of a converted volume. A failure stops nothing, since the volume's files stay.
+func (a *Agent) snapshotConversionSource(ctx context.Context, s *state.State, from data.Target) {
 	d, err := a.cfg.States.Dump(ctx, s, from, data.Ended)
 	if err == nil {
 		d.Snapshot.Why = "before it got replicas"
@@ -67,13 +66,13 @@ func (a *Agent) saveSource(ctx context.Context, s *state.State, from data.Target
 	}
 }
 
-// convert gives r a copy of the data that another component has for it.
-func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) error {
+// convertData gives r a converted copy of the data of its conversion source, if it has one.
+func (a *Agent) convertData(ctx context.Context, s *state.State, r state.Instance) error {
 	i := a.instances
 	if s.ConversionSource(r.InstanceSpec) == "" {
 		return nil
 	}
-	s, err := i.cfg.Replica.Read(ctx) // by an old State, it would overwrite data that have been used since
+	s, err := i.cfg.Replica.Read(ctx) // acting on an outdated State could overwrite data that has been used since
 	if err != nil || s.ConversionSource(r.InstanceSpec) == "" {
 		return err
 	}
@@ -81,41 +80,41 @@ func (a *Agent) convert(ctx context.Context, s *state.State, r state.Instance) e
 	if !converts {
 		return cmp.Or(err, errors.New("the service's data has moved to another node"))
 	}
-	to, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	to, err := i.targetOf(s, r)
 	if err != nil {
 		return err
 	}
 	i.cfg.emit("converting", r.InstanceSpec, "copying the data of %s", from.Spec.Service)
-	if err := cmp.Or(i.stopStandby(ctx, r.InstanceSpec), i.stop(ctx, to.Instance)); err != nil { // an earlier attempt may have opened its copy
+	if err := cmp.Or(i.stopStandby(ctx, r.InstanceSpec), i.stop(ctx, to.Instance)); err != nil { // an earlier attempt may have started a server on the copy
 		return err
 	}
-	if err := a.giveUpOldCopy(ctx, s, r, state.Snapshot{}); err != nil {
+	if err := a.saveOldCopyBeforeLoad(ctx, s, r, state.Snapshot{}); err != nil {
 		return err
 	}
 	if err := i.asPrimary(r.InstanceSpec, func() error { return i.cfg.States.Convert(ctx, from, to) }); err != nil {
 		return fmt.Errorf("the service cannot take over the data of %s: %w", from.Spec.Service, err)
 	}
-	if savesSource(s, r, from) {
-		a.saveSource(ctx, s, from)
+	if shouldSnapshotSource(s, r, from) {
+		a.snapshotConversionSource(ctx, s, from)
 	}
 	return nil
 }
 
-// AsVolume adds to the catalogue the files of a volume, as they are after the recovery of a server's snapshot.
+// AsVolume recovers a snapshot of a replicated PostgreSQL server, and adds the resulting files to the catalogue as a snapshot of a volume.
 func (a *Agent) AsVolume(ctx context.Context, s *state.State, volume state.Instance, from state.Snapshot) (state.Snapshot, error) {
 	var d data.Dumped
 	err := context.Canceled
-	a.withScratch(ctx, func() { d, err = a.instances.recoverIntoVolume(ctx, s, volume, from) })
+	a.instances.scratch.Use(ctx, func() { d, err = a.instances.recoverIntoVolume(ctx, s, volume, from) })
 	if err != nil {
 		return from, fmt.Errorf("cannot convert a snapshot of the replicated PostgreSQL server (%s) into files for volume %s: %w", from.Why, volume.Service, err)
 	}
-	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // as in Extract
+	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, from.Archive.Target // a stray snapshot, for the reasons given in Extract
 	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
 	return snap, err
 }
 
 func (i *instances) recoverIntoVolume(ctx context.Context, s *state.State, volume state.Instance, from state.Snapshot) (none data.Dumped, _ error) {
-	r, err := i.serverFor(ctx, s, volume)
+	r, err := i.replicatedServerForVolume(ctx, s, volume)
 	if err != nil {
 		return none, err
 	}
@@ -126,7 +125,7 @@ func (i *instances) recoverIntoVolume(ctx context.Context, s *state.State, volum
 	if err != nil {
 		return none, err
 	}
-	server.Instance.StateDir += serverMark + r.Container
+	server.Instance.StateDir += serverDirSeparator + r.Container
 	files, err := i.scratchTarget(ctx, s, volume)
 	if err != nil {
 		return none, err
@@ -134,8 +133,8 @@ func (i *instances) recoverIntoVolume(ctx context.Context, s *state.State, volum
 	return i.cfg.States.AsVolume(ctx, s, server, files, from)
 }
 
-// serverFor returns the image of PostgreSQL that writes to a volume, as it would be with replicas.
-func (i *instances) serverFor(ctx context.Context, s *state.State, volume state.Instance) (state.Instance, error) {
+// replicatedServerForVolume returns the PostgreSQL container that writes to a volume, changed to what it would be with replicas.
+func (i *instances) replicatedServerForVolume(ctx context.Context, s *state.State, volume state.Instance) (state.Instance, error) {
 	for _, key := range s.UsersOf(volume.InstanceSpec) {
 		if err := i.fetchPackages(ctx, s, s.Instances.At(key)); err != nil {
 			return state.Instance{}, err

@@ -161,8 +161,8 @@ func (a *Agent) usedBy(ctx context.Context, s *state.State, r state.Instance) (q
 
 // sleep stops an idle instance. It first holds back new connections: an earlier client is still served, and a later one wakes the instance.
 func (a *Agent) sleep(ctx context.Context, s *state.State, r state.Instance, generation uint64) {
-	a.addresses.holdBack(ctx, a.cfg.Replica.State(), r)
-	defer a.addresses.stopped(r.Key)
+	a.addresses.divertConnections(ctx, a.cfg.Replica.State(), r)
+	defer a.addresses.endDiversion(r.Key)
 	if _, used := a.usedBy(ctx, a.cfg.Replica.State(), r); used {
 		a.own.isUsed(r.Key)
 		return

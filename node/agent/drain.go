@@ -9,29 +9,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// shortDrain is how long an instance may finish its requests while no other instance serves.
-const shortDrain = 250 * time.Millisecond
+// shortDrainTimeout is how long an instance may finish its requests while no other instance serves.
+const shortDrainTimeout = 250 * time.Millisecond
 
-// drain precedes every planned stop. Clients are led to the instance again after resume.
+// drain lets an instance's connections finish before every planned stop. After resume is called, clients are routed to the instance again.
 func (a *Agent) drain(ctx context.Context, r state.Instance) (resume func()) {
 	if !r.Spec.Floating {
 		return func() {}
 	}
 	a.addresses.drain(ctx, a.cfg.Replica.State(), r)
-	return func() { a.addresses.stopped(r.Key); a.wake() }
+	return func() { a.addresses.endDiversion(r.Key); a.wake() }
 }
 
 // drain routes new connections away from an instance that is about to stop, and waits up to Update.Drain for open ones to end. It waits
-// only shortDrain if the instance is unhealthy, or if new connections have no other instance to go to, unless an ingress needs more.
+// only shortDrainTimeout if the instance is unhealthy, or if new connections have no other instance to go to, unless an ingress needs more.
 func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance) {
-	a.holdBack(ctx, s, r)
+	a.divertConnections(ctx, s, r)
 	start, _ := a.own.startOf(r.Key)
 	if start == "" || r.Update == nil {
 		return
 	}
 	patience := r.Update.Drain
 	if ill, _ := a.own.conditions(); ill[r.Key] != "" || !a.othersServe(r) {
-		patience = max(min(patience, shortDrain), routing.IngressDrain(s, r))
+		patience = max(min(patience, shortDrainTimeout), routing.IngressDrain(s, r))
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -43,15 +43,15 @@ func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance)
 	}
 }
 
-// holdBack leads new connections away from an instance, until stopped is called.
-func (a *addresses) holdBack(ctx context.Context, s *state.State, r state.Instance) {
+// divertConnections routes new connections away from an instance, until endDiversion is called.
+func (a *addresses) divertConnections(ctx context.Context, s *state.State, r state.Instance) {
 	a.mu.Lock()
 	a.away[r.Key] = struct{}{}
 	a.mu.Unlock()
 	a.arrangeOf(ctx, s, r)
 }
 
-// othersServe reports whether another instance gets the connections of all of r's addresses.
+// othersServe reports whether each of r's addresses has another instance to take its connections.
 func (a *addresses) othersServe(r state.Instance) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -63,8 +63,8 @@ func (a *addresses) othersServe(r state.Instance) bool {
 	return true
 }
 
-// stopped forgets an instance that drain or holdBack was called for.
-func (a *addresses) stopped(inst string) {
+// endDiversion undoes drain or divertConnections, so that the instance may get connections again.
+func (a *addresses) endDiversion(inst string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.away, inst)

@@ -47,7 +47,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := g.instances.markMirrored(s, req.System); err != nil {
+	if err := g.instances.markMirroredData(s, req.System); err != nil {
 		return nil, nil, err
 	}
 	answers := g.prober(ctx)
@@ -58,8 +58,8 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 		}
 		marked, err := mod.Garbage(ctx)
 		if err == nil && m.typ == types.PostgreSQL {
-			if marked, err = g.withCarried(ctx, s, req.System, marked); err == nil {
-				out = append(out, g.forgetVanished(ctx, s, req, marked)...)
+			if marked, err = g.withCarriedDatabases(ctx, s, req.System, marked); err == nil {
+				out = append(out, g.forgetVanishedDatabases(ctx, s, req, marked)...)
 			}
 		}
 		if err != nil {
@@ -75,8 +75,8 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				continue
 			}
 			reason := reconcile.WhyKept(s, r, answers)
-			if g.instances.isOutOfReach(r) {
-				reason = errOutOfReach.Error()
+			if g.instances.isMirrorUnavailable(r) {
+				reason = errMirrorUnavailable.Error()
 			}
 			if reason != "" {
 				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
@@ -103,7 +103,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			out = append(out, c)
 		}
 	}
-	return slices.Concat(out, g.leftovers(req), g.damagedMirrors(req), g.replaced(ctx, req)), kept, nil
+	return slices.Concat(out, g.leftovers(req), g.deleteDamagedMirrors(req), g.replaced(ctx, req)), kept, nil
 }
 
 // probePatience allows for a slow line and a busy node.
@@ -205,7 +205,7 @@ func (g *Garbage) removePath(req api.GCRequest, path, service, why string) api.C
 // leftovers deletes the files that a restore replaced but could not delete, such as append-only files.
 func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 	dirs, _ := filepath.Glob(g.instances.dir.state(req.System, "*")) // names of systems have no pattern in them
-	for _, name := range g.instances.mirroredNames(req.System) {
+	for _, name := range g.instances.listMirrorDir(req.System) {
 		dirs = append(dirs, g.instances.dir.mirrored(req.System, name))
 	}
 	for _, dir := range dirs {
@@ -225,9 +225,9 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
 	system, name, two := strings.Cut(below, "/")
 	name, onMirror := strings.CutPrefix(name, types.MirroredStates+"/")
-	service, _ := splitStateName(name)
+	service, _ := splitDataDirName(name)
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
-	r.Spec.Type, r.Carrier = in.Type, carrierOf(in)
+	r.Spec.Type, r.Carrier = in.Type, carrierKey(in)
 	if onMirror {
 		r.Carrier = state.MirrorKey(system)
 	}
@@ -266,7 +266,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	}
 	if last {
 		err = g.giveUpState(ctx, s, t)
-	} else if err = g.keepStray(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
+	} else if err = g.saveStrayIfNeeded(ctx, s, t, ""); evenDamaged && olddata.IsDamage(err) {
 		err = nil
 	}
 	if err != nil {
@@ -330,13 +330,6 @@ func (g *Garbage) lastSnapshot(ctx context.Context, s *state.State, t data.Targe
 
 // endCustody ends this node's custody. toSnapshot is as in state.GiveUpState.
 func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.InstanceSpec, toSnapshot string) error {
-	proposing, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	res, err := g.cfg.Replica.Propose(proposing, state.GiveUpState{System: r.System, Service: r.Service, Container: r.Container,
-		Node: g.cfg.Node, Epoch: s.Nodes.At(g.cfg.Node).Epoch, ToSnapshot: toSnapshot})
-	if err != nil {
-		return err
-	}
-	awaitIndex(ctx, g.cfg.Replica, res[0].Index)
-	return res[0].Err()
+	return proposeAndAwait(ctx, g.cfg.Replica, state.GiveUpState{System: r.System, Service: r.Service, Container: r.Container,
+		Node: g.cfg.Node, Epoch: s.Nodes.At(g.cfg.Node).Epoch, ToSnapshot: toSnapshot}, 10*time.Second)
 }

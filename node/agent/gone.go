@@ -24,7 +24,7 @@ func (i *instances) watchStates(ctx context.Context) {
 		}
 		s, gone := i.cfg.Replica.State(), map[string]string{}
 		for r := range i.active(s) {
-			if r.Obsolete || i.own.busy(r.Key) || i.isOutOfReach(r.InstanceSpec) {
+			if r.Obsolete || i.own.busy(r.Key) || i.isMirrorUnavailable(r.InstanceSpec) {
 				continue
 			}
 			if err := i.checkStateDir(ctx, s, r); err != nil {

@@ -64,7 +64,7 @@ type checked struct {
 	asked    time.Time
 	busy     atomic.Bool // a probe is under way, and owns the rest
 	misses   int         // failures in a row
-	timeouts timeouts
+	timeouts probeTimeouts
 }
 
 // excuses counts a result, and reports whether it is a failure that the retries cover.
@@ -80,7 +80,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 	active := map[string]bool{}
 	ill, _ := i.own.conditions()
 	for r := range i.active(s) {
-		h := i.healthOf(&r.InstanceSpec)
+		h := i.healthCheckOf(&r.InstanceSpec)
 		if h == nil {
 			continue
 		}
@@ -120,7 +120,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 			if err != nil && in.Holds.Since(began) {
 				return
 			}
-			load := i.loadOf(ctx, r, &series.timeouts, err, time.Since(began))
+			load := i.judgeProbeLoad(ctx, r, &series.timeouts, err, time.Since(began))
 			switch load {
 			case health.Busy:
 				err = nil
@@ -128,7 +128,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 				i.own.excuse(r.Key, time.Now())
 			case health.InTime, health.Stuck:
 			}
-			provesNothing := err != nil && lacksHost(r.InstanceSpec) || r.Trial && load == health.LoadUnknown
+			provesNothing := err != nil && lacksListenAddress(r.InstanceSpec) || r.Trial && load == health.LoadUnknown
 			if provesNothing || !r.Trial && series.excuses(err, h.Retries) {
 				return
 			}
@@ -136,7 +136,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 				err = errors.New(i.withoutSecrets(s, r.InstanceSpec, err.Error()))
 			}
 			i.setHealth(r.Key, err, began)
-			i.own.noteTimeout(r.Key, load != health.InTime)
+			i.own.recordProbeTimeout(r.Key, load != health.InTime)
 			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {
 				c.probes.Go(func() { i.askPatiently(ctx, check, in, after) })
 			}

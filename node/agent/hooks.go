@@ -15,7 +15,7 @@ type hook struct {
 // prepareHooks come before anything is stopped: a failure costs nothing yet.
 func (a *Agent) prepareHooks() []hook {
 	return []hook{
-		{"await address", a.instances.awaitHost},
+		{"await address", a.instances.awaitListenAddress},
 		{"release ports", a.releasePorts},
 		{"await deletion", a.Garbage.awaitDeletion},
 		{"check programs", a.Lacks.check},
@@ -26,7 +26,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"prepare mirror", a.prepareMirror},
 		{"check", a.instances.check},
 		{"check database", a.instances.checkDatabase},
-		{"check server", a.instances.checkArrival},
+		{"check server", a.instances.checkServerCanLoad},
 		{"check conversion", a.checkConversion},
 		{"visit what it replaces", a.recordBaselines},
 		{"save ahead", a.saveAhead},
@@ -38,8 +38,8 @@ func (a *Agent) prepareHooks() []hook {
 // startHooks come with each start, the first one and those after a death.
 func (a *Agent) startHooks() []hook {
 	return []hook{
-		{"await address", a.instances.awaitHost},
-		{"await promise", a.awaitPromise},
+		{"await address", a.instances.awaitListenAddress},
+		{"await promise", a.awaitPromiseExpiry},
 		{"await mirror", a.instances.awaitMirror},
 		{"finish restore", a.instances.finishRestore},
 		{"check state directory", a.instances.checkStateDir},
@@ -47,11 +47,11 @@ func (a *Agent) startHooks() []hook {
 		{"check rights", a.instances.checkRights},
 		{"unpack image", a.instances.unpackImage},
 		{"create host paths", a.instances.createHostPaths},
-		{"convert", a.convert},
+		{"convert", a.convertData},
 		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
 		{"await the owner of its network", a.awaitNetworkOwner},
-		{"start", a.startAdvised},
+		{"start", a.startWithAdvice},
 	}
 }
 

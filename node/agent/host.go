@@ -8,10 +8,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 )
 
-// host is what the agent's loops need of processes and of the kernel's clock. Tests in virtual time bring their own.
+// host gives the agent's loops access to processes and to the kernel's clock. Tests that run in virtual time replace it.
 type host struct {
 	keeper       hostKeeper
-	boottime     func() time.Duration // the clock of leases
+	boottime     func() time.Duration // the clock by which leases expire
 	openModules  func(paths) modules
 	sweepOneOffs func(context.Context) error
 }

@@ -21,7 +21,7 @@ func newPathCreator(cfg Config) *hostpath.Creator {
 	return &hostpath.Creator{Record: filepath.Join(cfg.Dir, "mounted-paths"), Allowed: slices.Concat(cfg.Allowed.Paths, asRoot), AsRoot: asRoot}
 }
 
-// CheckNewPath returns why this node would not create a missing path for a new mount.
+// CheckNewPath returns an error if this node would refuse to create a missing host path for a new mount.
 func (a *Agent) CheckNewPath(path string) error { return a.instances.hostPaths.Check(path) }
 
 // createHostPaths creates the missing directories of new mounts, and records that they are in use.
@@ -30,7 +30,7 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 		return nil
 	}
 	for _, m := range i.newMountsFor(s, r) {
-		owner, err := process.OwnerOfNewPath(i.of(s, *m.of, 0), m.Mount)
+		owner, err := process.OwnerOfNewPath(i.of(s, *m.instance, 0), m.Mount)
 		if err != nil {
 			return err
 		}
@@ -44,11 +44,11 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 // newMount is a mount of one of an instance's NewPaths.
 type newMount struct {
 	rights.Mount
-	of *state.InstanceSpec
+	instance *state.InstanceSpec
 }
 
-// newMountsFor returns the new mounts of r, and those of its system that contain them, each directory before those in it. So a
-// directory gets the owner that its own service needs, whichever service starts first.
+// newMountsFor returns r's new mounts, and the new mounts of its system that contain them, parent directories first. So each directory gets the owner
+// that its own service needs, whichever service starts first.
 func (i *instances) newMountsFor(s *state.State, r state.Instance) (all []newMount) {
 	for o := range s.SystemRefs(r.System) {
 		if o.Node != r.Node || o.Obsolete && o.Key != r.Key {
@@ -65,8 +65,8 @@ func (i *instances) newMountsFor(s *state.State, r state.Instance) (all []newMou
 	return all
 }
 
-// noteMountedPaths records the paths of the active instances, which an earlier release may have started.
-func (i *instances) noteMountedPaths(s *state.State) {
+// recordMountedPaths records which host paths the active instances mount, because an earlier release may have started them without a record.
+func (i *instances) recordMountedPaths(s *state.State) {
 	var paths []string
 	for r := range i.active(s) {
 		for _, m := range rights.Mounts(r.Spec.Launch) {
@@ -78,8 +78,8 @@ func (i *instances) noteMountedPaths(s *state.State) {
 	}
 }
 
-// checkSystemLinks refuses a mount that is allowed only under its other name, such as /lib below /usr, on a machine where the two
-// names are different directories.
+// checkSystemLinks refuses a mount that is allowed only under an alias, such as /lib for /usr/lib, if on this machine the two are different
+// directories.
 func checkSystemLinks(allowed rights.Allowed, asked rights.Asked) error {
 	for _, m := range asked.Mounts {
 		dirs, flag := slices.Concat(allowed.Paths, allowed.Owners), "--allow-path"

@@ -27,10 +27,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/verify"
 )
 
 // instances carries out all operations on this node's instances and their states, through their modules.
 type instances struct {
+	scratch *verify.Scratch
 	cfg     Config
 	host    host
 	dir     paths
@@ -52,14 +54,14 @@ type instances struct {
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
 
-	layers    layerSweep
+	layers    layerCleanup
 	hostPaths *hostpath.Creator
 
-	imageChecks imageChecks
+	imageChecks imageHealthCache
 	oneOffs     oneOffs
 	replication *replication.Manager
 
-	hostless atomic.Int32 // steps that wait in awaitHost
+	hostless atomic.Int32 // steps that wait in awaitListenAddress
 }
 
 // traits summarise the specs on this node. Specs change only with a generation, so checking traits saves a scan after each log entry.
@@ -106,7 +108,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Credential = s.Credential(r.System, r.Service)
 	}
 	in.Holds = i.holdsOf(&r)
-	i.giveDevices(&in.Spec)
+	i.setAllowedDevices(&in.Spec)
 	in.Spec.ServicesOnly = s.ServicesOnly(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
@@ -137,7 +139,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		}
 		in.Uses[service] = filepath.Join(i.cfg.Packages, tree)
 	}
-	if h := i.healthOf(&r); h != nil {
+	if h := i.healthCheckOf(&r); h != nil {
 		in.Spec.StartDeadline = plan.StartPatience(s, r, h)
 		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout, Interval: h.Interval, OfImage: plan.UsesImageHealth(&r),
 			Host: h.Host, Headers: h.Headers}
@@ -262,12 +264,12 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
 	if r.Spec.Launch.Image && !r.Replicates {
-		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
-		i.own.mayArm(r.Key)
+		defer i.emitVolumeResets(r.InstanceSpec, in, process.CutOff(in))
+		i.own.allowArming(r.Key)
 	}
-	ctx, endWarning := i.warningOfSlowStart(ctx, s, r.InstanceSpec, in)
+	ctx, endWarning := i.withSlowStartWarnings(ctx, s, r.InstanceSpec, in)
 	defer endWarning()
-	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
+	return i.startPrimary(ctx, r.InstanceSpec, in, func() error { return m.Start(i.withUpgradeEvents(ctx, r.InstanceSpec), in) })
 }
 
 // stop has the module stop all that is left of an instance.
@@ -279,7 +281,7 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 	if i.checkModule(in) != nil && i.own.typeOf(in.ID) == "" {
 		return nil // it was refused here, and nothing of it runs
 	}
-	if isPlainState(in.Type) {
+	if isPlainFilesType(in.Type) {
 		defer i.oneOffs.exclude(in.System, in.Service)()
 	}
 	defer m.changed()
@@ -305,7 +307,7 @@ func (i *instances) sweep(ctx context.Context) {
 			i.cfg.Log.Warn(doing, "err", err)
 		}
 	}
-	stages, _ := filepath.Glob(i.dir.stage("[^.]*", "*")) // verifyDue empties .scratch
+	stages, _ := filepath.Glob(i.dir.stage("[^.]*", "*")) // the verifier empties .scratch
 	for _, dir := range stages {
 		warn("cannot delete the temporary files of a snapshot or a restore", data.Stage(dir).Sweep())
 	}
@@ -334,7 +336,7 @@ func (i *instances) sweep(ctx context.Context) {
 // stage returns the stage of a service.
 func (i *instances) stage(r state.InstanceSpec) data.Stage {
 	if r.OnMirror() {
-		return data.Stage(filepath.Join(i.dir.mirrored(r.System, mirroredStages), r.Service))
+		return data.Stage(filepath.Join(i.dir.mirrored(r.System, mirrorStageDir), r.Service))
 	}
 	return data.Stage(i.dir.stage(r.System, r.Service))
 }
@@ -343,6 +345,10 @@ func (i *instances) stage(r state.InstanceSpec) data.Stage {
 func (i *instances) target(r state.InstanceSpec, in activate.Instance) (data.Target, error) {
 	m, err := i.modules.stateful(r.Spec.Type)
 	return i.targetIn(m, r, in), cmp.Or(err, i.checkModule(in))
+}
+
+func (i *instances) targetOf(s *state.State, r state.Instance) (data.Target, error) {
+	return i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
 }
 
 func (i *instances) targetIn(m activate.Stateful, r state.InstanceSpec, in activate.Instance) data.Target {
@@ -356,12 +362,12 @@ func (i *instances) targetIn(m activate.Stateful, r state.InstanceSpec, in activ
 
 // dump puts the state of an instance into the store.
 func (i *instances) dump(ctx context.Context, s *state.State, r state.Instance, users data.Users) (data.Dumped, error) {
-	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Dumped{}, err
 	}
-	if users == data.Running && i.isOutOfReach(r.InstanceSpec) {
-		return data.Dumped{}, errOutOfReach
+	if users == data.Running && i.isMirrorUnavailable(r.InstanceSpec) {
+		return data.Dumped{}, errMirrorUnavailable
 	}
 	if users == data.Ended {
 		defer i.oneOffs.exclude(r.System, r.Service)()
@@ -388,7 +394,7 @@ func (i *instances) dumpFinal(ctx context.Context, s *state.State, r state.Insta
 
 // dumpTo puts the state of an instance that has stopped into another node's store.
 func (i *instances) dumpTo(ctx context.Context, s *state.State, r state.Instance, node string) (data.Dumped, error) {
-	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Dumped{}, err
 	}
@@ -418,7 +424,7 @@ func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.In
 
 // load makes a snapshot that is in the store the state of an instance that is stopped.
 func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (data.Loaded, error) {
-	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Loaded{}, err
 	}
@@ -437,7 +443,7 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 		}
 		return err
 	})
-	i.noteOmitted(r, omitted)
+	i.recordOmissions(r, omitted)
 	return l, err
 }
 

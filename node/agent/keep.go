@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // keepEvery is how often a node looks which snapshots it should take or hold.
@@ -38,7 +39,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 		}
 		s = a.cfg.Replica.State()
 		a.Logins.settle(ctx, s)
-		if sent := a.instances.sentAway.Swap(false); sent || !verified || a.Catalogue.lacksAwaited(ctx, s) {
+		if sent := a.instances.sentAway.Swap(false); sent || !verified || a.Catalogue.hasLostAwaitedSnapshot(ctx, s) {
 			verified = a.Catalogue.verifyHeld(ctx, !sent) == nil
 		}
 		if s.Policies.Len() == 0 && s.Snapshots.Len() == 0 {
@@ -55,6 +56,24 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 		case err != nil && ctx.Err() == nil && err.Error() != warned:
 			warned = err.Error()
 			a.cfg.Log.Warn("cannot store this node's copies of snapshots", "err", err)
+		}
+	}
+}
+
+// eachManaged visits this node's instances with managed state in rounds until ctx ends, each with the newest State.
+func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.Instance)) {
+	t := time.NewTicker(keepEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		for key, listed := range a.cfg.Replica.State().Instances.Refs(a.cfg.Node + "/") {
+			if s := a.cfg.Replica.State(); listed.Managed && ctx.Err() == nil && s.Instances.Has(key) {
+				visit(s, s.Instances.At(key))
+			}
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		err := a.host.keeper.Watch(ctx, "", func(st keeper.Status) bool {
 			changed()
 			if st.Killed {
-				a.collectKills(ctx)
+				a.collectOOMKills(ctx)
 			}
 			if st.Woken && st.State == keeper.Running {
 				a.wakeLater(keeper.HeadStart - st.Age)
@@ -65,7 +65,7 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		switch {
 		case err == nil:
 			a.addresses.keeperRenewed()
-			if routes, listens := a.cfg.Routes.(renewalListener); listens {
+			if routes, listens := a.cfg.Routes.(keeperUpgradeListener); listens {
 				routes.KeeperRenewed()
 			}
 			a.wake()

@@ -8,8 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// tellLags adds the lags of their replicas to the observations of this node's primaries.
-func (a *Agent) tellLags(s *state.State, all map[string]Observation) {
+func (a *Agent) addReplicaLags(s *state.State, all map[string]Observation) {
 	for _, lag := range a.Replication.Lags() {
 		system, service, _ := state.SplitCustodyKey(lag.Component)
 		for _, r := range s.ServiceInstances(system, service) {
@@ -25,9 +24,9 @@ func (a *Agent) tellLags(s *state.State, all map[string]Observation) {
 	}
 }
 
-// tellMirrors does the same for mirrors, and adds what else people see of them.
-func (a *Agent) tellMirrors(s *state.State, all map[string]Observation) {
-	if !leadsMirror(s, a.cfg.Node) { // other nodes answer without their disk
+// addMirrorStatus adds the lag, size and condition of each mirror whose primary is on this node to its observation.
+func (a *Agent) addMirrorStatus(s *state.State, all map[string]Observation) {
+	if !isMirrorPrimary(s, a.cfg.Node) { // other nodes can answer without touching their disk
 		return
 	}
 	for _, m := range a.Replication.Mirrors() {
@@ -39,7 +38,7 @@ func (a *Agent) tellMirrors(s *state.State, all map[string]Observation) {
 			lags[node] = lag
 		}
 		seen := health.Mirror{Size: m.Size, Used: m.Room.Used, Free: m.Room.Free, Cramped: m.Room.Cramped, Held: m.Held, Comparison: m.Comparison}
-		seen.Unchanged = a.unchangedFor(m.System, mirrorStanding{record.Revision, lag, m.Held})
+		seen.Unchanged = a.mirrorStalledFor(m.System, mirrorProgress{record.Revision, lag, m.Held})
 		for _, r := range s.ServiceInstances(m.System, state.MirrorService) {
 			if ob, observed := all[r.Key]; observed && m.Primary {
 				ob.Lags = &lags
@@ -50,7 +49,7 @@ func (a *Agent) tellMirrors(s *state.State, all map[string]Observation) {
 	}
 }
 
-func leadsMirror(s *state.State, node string) bool {
+func isMirrorPrimary(s *state.State, node string) bool {
 	for component, all := range s.Replication.Refs("") {
 		if all.Primary == node && state.IsMirror(component) {
 			return true
@@ -59,24 +58,23 @@ func leadsMirror(s *state.State, node string) bool {
 	return false
 }
 
-// mirrorStanding changes whenever a mirror gets on.
-type mirrorStanding struct {
+// mirrorProgress is a value that changes whenever a mirror makes progress.
+type mirrorProgress struct {
 	revision uint64
 	lag      health.Lag
 	held     bool
 }
 
-// mirrorLook is the first observation of a standing.
-type mirrorLook struct {
-	standing mirrorStanding
+type mirrorObservation struct {
+	progress mirrorProgress
 	at       time.Time
 }
 
-func (a *Agent) unchangedFor(system string, now mirrorStanding) time.Duration {
+func (a *Agent) mirrorStalledFor(system string, now mirrorProgress) time.Duration {
 	stored, _ := a.mirrorLooks.Load(system)
-	if first, known := stored.(mirrorLook); known && first.standing == now {
+	if first, known := stored.(mirrorObservation); known && first.progress == now {
 		return time.Since(first.at)
 	}
-	a.mirrorLooks.Store(system, mirrorLook{now, time.Now()})
+	a.mirrorLooks.Store(system, mirrorObservation{now, time.Now()})
 	return 0
 }

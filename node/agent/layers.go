@@ -19,14 +19,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// The writable layers of containers are DIR/layers/SYSTEM.SERVICE.LAYER. A layer that has ended is renamed at once, so that no new
-// container gets it, and is deleted in the background.
+// The writable layers of containers are in DIR/layers/SYSTEM.SERVICE.LAYER. An obsolete layer is renamed at once, so that no new container gets it,
+// and is then deleted in the background.
 
-const endedLayer = ".ended-"
+const obsoleteLayerPrefix = ".ended-"
 
 func (p paths) layers() string { return filepath.Join(string(p), "layers") }
 
-// layerName returns the name of an instance's directory in paths.layers; "" if it has none.
+// layerName returns the directory name of an instance's writable layer, or "" if the instance has no lasting layer.
 func layerName(r state.InstanceSpec) string {
 	if layer := r.LastingLayer(); layer != "" {
 		return r.System + "." + r.Service + "." + filepath.Base(layer)
@@ -42,7 +42,8 @@ func parseLayerName(name string) (system, service string, ok bool) {
 	return parts[0], parts[1], true
 }
 
-// withLayer is instances.of for the instance itself. One-off commands, drills and verifications get fresh layers.
+// withLayer is like instances.of, but adds the instance's lasting writable layer. One-off commands, drills and verifications get fresh layers
+// instead.
 func (i *instances) withLayer(s *state.State, r state.Instance) activate.Instance {
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	if name := layerName(r.InstanceSpec); name != "" {
@@ -51,30 +52,29 @@ func (i *instances) withLayer(s *state.State, r state.Instance) activate.Instanc
 	return in
 }
 
-// layerSweep is the state of sweepLayers.
-type layerSweep struct {
+type layerCleanup struct {
 	last     memo.Last[layerInputs, struct{}]
 	deleting sync.Map // the directories that are being deleted
 }
 
-// layerInputs are the parts of State on which the end of a layer depends.
+// layerInputs are the parts of State that decide whether a writable layer is still needed.
 type layerInputs struct {
 	instances state.Table[state.Instance]
 	intents   state.Table[state.Intent]
 	down      bool
 }
 
-// followInstances ends the layers of containers that are gone, and records the host paths in use. It runs before the steps of a turn.
-func (i *instances) followInstances(s *state.State) {
+// updateLayersAndMounts deletes the layers of containers that are gone, and records the host paths in use. It runs before the loop starts steps.
+func (i *instances) updateLayersAndMounts(s *state.State) {
 	i.layers.last.Get(layerInputs{s.Instances, s.Intents, s.Nodes.At(i.cfg.Node).Down}, func(layerInputs) struct{} {
-		i.sweepLayers(s)
-		i.noteMountedPaths(s)
+		i.deleteUnusedLayers(s)
+		i.recordMountedPaths(s)
 		return struct{}{}
 	})
 }
 
-func (i *instances) sweepLayers(s *state.State) {
-	entries, _ := os.ReadDir(i.dir.layers()) // a node without containers has none
+func (i *instances) deleteUnusedLayers(s *state.State) {
+	entries, _ := os.ReadDir(i.dir.layers()) // a node without containers has no such directory
 	if len(entries) == 0 || !s.IsMember(i.cfg.Node) {
 		return
 	}
@@ -86,21 +86,21 @@ func (i *instances) sweepLayers(s *state.State) {
 		dir := filepath.Join(i.dir.layers(), e.Name())
 		system, service, isLayer := parseLayerName(e.Name())
 		switch {
-		case strings.HasPrefix(e.Name(), endedLayer):
+		case strings.HasPrefix(e.Name(), obsoleteLayerPrefix):
 			i.deleteInBackground(dir)
 		case isLayer && !used[e.Name()] && !plan.KeepsUnusedLayer(s, i.cfg.Node, system, service):
-			i.endLayer(dir)
+			i.discardLayer(dir)
 		}
 	}
 }
 
-func (i *instances) endLayer(dir string) {
-	ended := filepath.Join(i.dir.layers(), endedLayer+rand.Text())
+func (i *instances) discardLayer(dir string) {
+	ended := filepath.Join(i.dir.layers(), obsoleteLayerPrefix+rand.Text())
 	if os.Rename(dir, ended) == nil {
 		i.deleteInBackground(ended)
 		return
 	}
-	i.deleteLayer(dir) // a full disk may have no room for the new name
+	i.deleteLayer(dir) // the rename failed, perhaps because the disk is full
 }
 
 func (i *instances) deleteInBackground(dir string) {
@@ -113,7 +113,7 @@ func (i *instances) deleteInBackground(dir string) {
 	}()
 }
 
-// deleteLayer follows no link: os.RemoveAll opens each directory by its name in the directory above.
+// deleteLayer follows no symbolic link, because os.RemoveAll opens each directory relative to its parent.
 func (i *instances) deleteLayer(dir string) {
 	if err := os.RemoveAll(dir); err != nil {
 		i.cfg.Log.Warn("cannot delete the files of a container that is gone; will try again", "dir", dir, "err", err)
@@ -122,7 +122,7 @@ func (i *instances) deleteLayer(dir string) {
 
 // LayerDisks returns the disk space of each container's writable layer.
 func (a *Agent) LayerDisks(ctx context.Context) (all []api.ServiceDisk) {
-	entries, _ := os.ReadDir(a.instances.dir.layers()) // a node without containers has none
+	entries, _ := os.ReadDir(a.instances.dir.layers()) // a node without containers has no such directory
 	for _, e := range entries {
 		if system, service, ok := parseLayerName(e.Name()); ok {
 			bytes := measureLayer(ctx, filepath.Join(a.instances.dir.layers(), e.Name()))
@@ -132,7 +132,7 @@ func (a *Agent) LayerDisks(ctx context.Context) (all []api.ServiceDisk) {
 	return all
 }
 
-// measureLayer follows no link, even if the container replaces a directory by one meanwhile. The walk then ends early.
+// measureLayer returns a layer's disk usage. It follows no symbolic link: if the container swaps a directory for one, the walk ends early.
 func measureLayer(ctx context.Context, dir string) (bytes int64) {
 	const blockSize = 512
 	linked := map[uint64]bool{}
@@ -149,8 +149,7 @@ func measureLayer(ctx context.Context, dir string) (bytes int64) {
 	return bytes
 }
 
-// tellChangedFiles adds to the observations which writable mounts of files the containers have changed.
-func (i *instances) tellChangedFiles(s *state.State, all map[string]Observation) {
+func (i *instances) addChangedFiles(s *state.State, all map[string]Observation) {
 	for key, ob := range all {
 		r := s.Instances.Ref(key)
 		if r == nil || r.Spec.Launch.Container.Layer == "" || len(r.Spec.Launch.WritableFiles()) == 0 {

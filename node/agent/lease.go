@@ -76,7 +76,7 @@ func (l *lease) lacking() string {
 
 // leasedUntil returns the part of reconcile.Own that describes the leases, if the node's own lease ends at until.
 func (a *Agent) leasedUntil(until time.Duration) reconcile.Own {
-	own := reconcile.Own{Permits: a.terms.permits.all(), Promised: a.promised()}
+	own := reconcile.Own{Permits: a.terms.permits.all(), Promised: a.promisedPrimaries()}
 	if until > 0 {
 		own.Lapsed = max(a.host.boottime()+reconcile.LeaseTerm-until, 0)
 		own.Leased = own.Lapsed == 0
@@ -167,7 +167,7 @@ func (a *Agent) renewWhileNeeded(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch.Go(func() { a.watchLapses(ctx) })
-	watch.Go(func() { a.askPromises(ctx) })
+	watch.Go(func() { a.requestReplicaPromises(ctx) })
 	for ctx.Err() == nil && a.needsLease() {
 		next := time.Now().Add(reconcile.LeaseEvery) // the lease, too, counts from the request
 		if err := a.renewLease(ctx); err != nil {

@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
-// killPatience is the keeper's time to send its signals. A process whose writes are held ends only after they are released.
-const killPatience = time.Second
+// killTimeout gives the keeper time to send its signals. A process that is blocked on a mirror's held writes only ends once they are released.
+const killTimeout = time.Second
 
-// mirrorModule only keeps the marks of instances. Their disk belongs to package replication, and stays mounted after a stop.
+// mirrorModule only records which mirror instances are active. Package replication manages the disk, which stays mounted after a stop.
 type mirrorModule struct{ *registry.Registry }
 
 func (mirrorModule) Prepare(context.Context, activate.Instance) error { return nil }
@@ -44,8 +44,8 @@ func (m mirrorModule) Observe(context.Context) ([]activate.Running, error) {
 
 func (a *Agent) mirrorConfig() replication.MirrorConfig {
 	return replication.MirrorConfig{
-		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killMirrored, Prefetch: a.instances.prefetchMirrored, KeepStrays: a.keepMirrorStrays,
-		Mounting: a.instances.forgetMirrored, DamagedDir: a.instances.dir.damagedMirrors,
+		DataDir: a.cfg.Dir, Addresses: a.cfg.MeshAddresses, Kill: a.killMirrorUsers, Prefetch: a.instances.prefetchMirrorPackages, KeepStrays: a.saveOldMirrorCopy,
+		Mounting: a.instances.forgetMirrorMarks, DamagedDir: a.instances.dir.damagedMirrors,
 		Changed: func() {
 			for _, m := range a.modules {
 				m.changed()
@@ -55,15 +55,16 @@ func (a *Agent) mirrorConfig() replication.MirrorConfig {
 	}
 }
 
-// killMirrored also kills what State has forgotten: that may be on the mirror, and is to end anyway.
-func (a *Agent) killMirrored(ctx context.Context, system string) {
+// killMirrorUsers kills the processes that use a system's mirror. It also kills processes that State no longer knows: they may use the mirror, and
+// must end anyway.
+func (a *Agent) killMirrorUsers(ctx context.Context, system string) {
 	s := a.cfg.Replica.State()
 	var starts []string
 	for _, m := range a.modules {
 		if !m.underKeeper {
 			continue
 		}
-		running, _ := m.Observe(ctx) // without a keeper, nothing runs
+		running, _ := m.Observe(ctx) // if there is no keeper, no process runs
 		for _, p := range running {
 			r, known := s.Specs.Get(p.ID)
 			if isForgotten := !known && claimOf(p.Attempt) <= s.Index; p.Exit == nil && (isForgotten || r.Mirrored && r.System == system) {
@@ -72,20 +73,20 @@ func (a *Agent) killMirrored(ctx context.Context, system string) {
 		}
 	}
 	stores := slices.DeleteFunc(s.SystemInstances(system), func(r state.Instance) bool { return !r.Mirrored })
-	starts = append(starts, a.startsOfWriters(stores, nil)...)
+	starts = append(starts, a.writerProcessIDs(stores, nil)...)
 	for _, start := range starts {
 		if err := a.cfg.Keeper.Stop(ctx, start, 0); err != nil {
 			a.cfg.Log.Info("cannot kill a process that uses a mirrored disk", "start", start, "err", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, killPatience)
+	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	for _, start := range starts {
 		_, _ = a.cfg.Keeper.Await(ctx, start)
 	}
 }
 
-func (i *instances) prefetchMirrored(ctx context.Context, s *state.State, system string) (err error) {
+func (i *instances) prefetchMirrorPackages(ctx context.Context, s *state.State, system string) (err error) {
 	for r := range s.SystemRefs(system) {
 		if r.Mirrored && !r.Obsolete {
 			err = errors.Join(err, i.fetchPackages(ctx, s, *r))
@@ -94,7 +95,7 @@ func (i *instances) prefetchMirrored(ctx context.Context, s *state.State, system
 	return err
 }
 
-// awaitMirror stands in for the gates in a repair, as after a boot.
+// awaitMirror waits until an instance's mirror is usable. A repair, as after a boot, needs this because it skips the checks of the start order.
 func (i *instances) awaitMirror(ctx context.Context, _ *state.State, r state.Instance) error {
 	if !r.Mirrored || r.IsMirror() {
 		return nil
@@ -102,7 +103,7 @@ func (i *instances) awaitMirror(ctx context.Context, _ *state.State, r state.Ins
 	return i.replication.AwaitMirror(ctx, r.System)
 }
 
-// handOverMirror is the save of a mirror.
+// handOverMirror performs the save step for a mirror: it hands the disk to the other node, instead of taking a snapshot.
 func (a *Agent) handOverMirror(ctx context.Context, s *state.State, r state.Instance) {
 	to, err := a.Replication.HandOverMirror(ctx, r)
 	if err == nil {
@@ -116,7 +117,7 @@ func (a *Agent) handOverMirror(ctx context.Context, s *state.State, r state.Inst
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: to})
 }
 
-// Shell refuses: the disk has no user of its own.
+// Shell always fails, because a mirrored disk has no user as whom a command could run.
 func (mirrorModule) Shell(in activate.Instance) (runner.Command, error) {
 	return runner.Command{}, fmt.Errorf("%s is a mirrored disk, and cannot run commands: run the command in a service that keeps its data on that disk", in.Service)
 }

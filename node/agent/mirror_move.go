@@ -18,24 +18,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
-// A state goes onto a mirror, or off it, as it goes to another node: through the store, with warm copies while it is in use.
+// A service's data moves onto or off a mirror as it moves to another node: through the snapshot store, with warm copies while the service runs.
 
-// changesDisk reports whether r's data have yet to move onto a mirror or off it.
+// changesDisk reports whether r's data still has to move onto a mirror or off it.
 func changesDisk(s *state.State, r state.InstanceSpec) bool {
 	held, exists := s.Custody.Get(r.CustodyKey())
 	return exists && r.HasSnapshots() && r.OnMirror() != state.IsMirror(held.Carrier)
 }
 
-// prepareMirror makes a new disk, or waits until this node has the data of one. A state that enters it needs it for its warm copy.
+// prepareMirror creates a new mirrored disk, or waits until this node has a copy of the existing one. Data that moves onto the mirror needs the disk
+// for its warm copy.
 func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Instance) error {
 	if enters := r.OnMirror() && changesDisk(s, r.InstanceSpec); !enters && !r.IsMirror() {
 		return nil
 	}
 	var bytes int64
 	if !s.Custody.Has(state.MirrorKey(r.System)) {
-		bytes = a.instances.enteringBytes(ctx, s, r.System)
+		bytes = a.instances.initialMirrorBytes(ctx, s, r.System)
 		g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
-		isAsked := g.Kind == state.KindDeploy || g.Kind == state.KindRollback // a repair goes on with one copy
+		isAsked := g.Kind == state.KindDeploy || g.Kind == state.KindRollback // an automatic repair continues even with only one copy
 		if why := plan.NoRoomForPartner(parsed.Model, s, r.System, budget.MirrorSizeWith(bytes, s.PolicyOf(state.MirrorKey(r.System)).MirrorFree)); isAsked && why != "" {
 			return stays{fmt.Errorf("no second node has enough disk space for the mirror (%s): see isonomia df", why)}
 		}
@@ -47,8 +48,8 @@ func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Insta
 	return err
 }
 
-// enteringBytes returns the size of the states that a system's new mirror gets.
-func (i *instances) enteringBytes(ctx context.Context, s *state.State, system string) (bytes int64) {
+// initialMirrorBytes returns the size of the data that will move onto a system's new mirror.
+func (i *instances) initialMirrorBytes(ctx context.Context, s *state.State, system string) (bytes int64) {
 	for r := range s.SystemRefs(system) {
 		held, exists := s.Custody.Get(r.CustodyKey())
 		if !exists || !r.OnMirror() || r.Obsolete {
@@ -66,13 +67,13 @@ func (i *instances) enteringBytes(ctx context.Context, s *state.State, system st
 	return bytes
 }
 
-// localCopy is the warm copy between two disks of this node that is under way.
+// localCopy tracks the running warm copy between a mirror and this node's own disk.
 type localCopy struct {
-	turn     sync.Mutex // one at a time, for its progress is measured at the disk
+	mu       sync.Mutex // allows one copy at a time, because progress is measured by the disk's usage
 	progress atomic.Pointer[func() api.Transfer]
 }
 
-// LocalCopies returns the progress of a state that moves onto a mirror or off it.
+// LocalCopies returns the progress of data that is moving onto a mirror or off it.
 func (a *Agent) LocalCopies() []api.Transfer {
 	if progress := a.localCopy.progress.Load(); progress != nil {
 		return []api.Transfer{(*progress)()}
@@ -80,9 +81,10 @@ func (a *Agent) LocalCopies() []api.Transfer {
 	return nil
 }
 
-// beginHalf measures one half of a copy by how the disk at dir fills. The first half goes into the store, and the second out of it.
+// beginHalf starts measuring one half of a copy by the growing usage of the disk at dir. The first half writes the snapshot store; the second reads
+// it.
 func (c *localCopy) beginHalf(whole api.Transfer, dir string) {
-	before, _ := disk.SpaceAt(dir) // without it there is only no progress
+	before, _ := disk.SpaceAt(dir) // a failure only makes the progress display wrong
 	progress := func() api.Transfer {
 		now, _ := disk.SpaceAt(dir)
 		grown := now.Size - now.Free - (before.Size - before.Free)
@@ -93,27 +95,27 @@ func (c *localCopy) beginHalf(whole api.Transfer, dir string) {
 	c.progress.Store(&progress)
 }
 
-// warmHere is warmOnce for a state that is in use on this node.
-func (a *Agent) warmHere(ctx context.Context, s *state.State, to data.Target) (fresh uint64, err error) {
+// warmCopyLocally is like warmOnce, for data that a running service uses on this same node.
+func (a *Agent) warmCopyLocally(ctx context.Context, s *state.State, to data.Target) (fresh uint64, err error) {
 	r := to.Spec
 	old, active := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container)
 	if !active || s.Custody.At(r.CustodyKey()).Wanted != "" {
 		return 0, nil
 	}
-	a.localCopy.turn.Lock()
-	defer a.localCopy.turn.Unlock()
+	a.localCopy.mu.Lock()
+	defer a.localCopy.mu.Unlock()
 	defer a.localCopy.progress.Store(nil)
-	defer a.cfg.States.Hold()() // a snapshot meanwhile would give the copy up
+	defer a.cfg.States.Hold()() // otherwise a concurrent snapshot would release the warm copy
 
 	whole := api.Transfer{Kind: api.TransferSnapshot, Of: r.CustodyKey(), Total: disk.Used(ctx, a.instances.dir.stateOf(old.InstanceSpec))}
 	a.localCopy.beginHalf(whole, a.cfg.Dir)
 	d, err := a.instances.dump(ctx, s, old, data.Running)
-	if err != nil || a.instances.isOutOfReach(r) {
+	if err != nil || a.instances.isMirrorUnavailable(r) {
 		return d.Fresh, err
 	}
 	whole.Done = whole.Total / 2
 	a.localCopy.beginHalf(whole, filepath.Dir(to.Instance.StateDir))
-	if !to.Stage.HasWarmCopy() { // the store may have had it all, but writing it takes long enough for another round
+	if !to.Stage.HasWarmCopy() { // even if the store had all the data, writing it out takes long enough to justify another round
 		d.Fresh = uint64(whole.Total)
 	}
 	d.Snapshot.Size = a.cfg.States.Room(ctx, d.Snapshot)

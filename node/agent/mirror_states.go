@@ -23,10 +23,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// Marks stay on their node, and a mirror does not. So they count only while it stays mounted, and the disk says which states it has.
+// The modules' records of data ("marks") stay on their node, whereas a mirror moves. So the marks of a mirror's data are valid only while it stays
+// mounted, and the disk's directories say which services have data on it.
 
-// forgetMirrored removes the marks from the last stay of a system's mirror.
-func (i *instances) forgetMirrored(system string) {
+// forgetMirrorMarks removes the modules' records from the last time that a system's mirror was mounted here.
+func (i *instances) forgetMirrorMarks(system string) {
 	for _, m := range i.modules {
 		if err := registry.Open(i.dir.module(m.typ)).ForgetIn(i.dir.mirrored(system, "")); err != nil {
 			i.cfg.Log.Warn("cannot delete this node's outdated records of the data on a mirrored disk", "system", system, "type", m.typ, "err", err)
@@ -34,31 +35,31 @@ func (i *instances) forgetMirrored(system string) {
 	}
 }
 
-var errOutOfReach = errors.New("the service's mirrored disk is blocking all writes, or is not mounted; see isonomia status")
+var errMirrorUnavailable = errors.New("the service's mirrored disk is blocking all writes, or is not mounted; see isonomia status")
 
-// isOutOfReach reports whether r's state lies on a mirror that is not mounted here, or whose writes are held.
-func (i *instances) isOutOfReach(r state.InstanceSpec) bool {
+// isMirrorUnavailable reports whether r's data is on a mirror that is not mounted here, or that is blocking (holding) writes.
+func (i *instances) isMirrorUnavailable(r state.InstanceSpec) bool {
 	return r.OnMirror() && !i.replication.Usable(r.System)
 }
 
-// mirroredNames returns the names in the directory of a mirror's states; none if that is out of reach.
-func (i *instances) mirroredNames(system string) (names []string) {
+// listMirrorDir returns the names in a mirror's directory of service data, or nil if the mirror is unavailable.
+func (i *instances) listMirrorDir(system string) (names []string) {
 	if _, err := os.Lstat(i.dir.server(state.MirrorKey(system))); err != nil || !i.replication.Usable(system) {
 		return nil
 	}
-	entries, _ := os.ReadDir(i.dir.mirrored(system, "")) // it may have left since
+	entries, _ := os.ReadDir(i.dir.mirrored(system, "")) // the mirror may have been unmounted meanwhile
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
 	return names
 }
 
-// ownersOfStates is statesByOwner, with the states on mirrors.
-func (i *instances) ownersOfStates() (map[int][]stateName, error) {
+// dataDirsByOwner returns the services' data directories by owning user id. Unlike statesByOwner, it includes those on mirrors.
+func (i *instances) dataDirsByOwner() (map[int][]stateName, error) {
 	owned := statesByOwner(i.dir)
 	systems, _ := os.ReadDir(i.dir.state("", ""))
 	for _, system := range systems {
-		for _, name := range i.mirroredNames(system.Name()) {
+		for _, name := range i.listMirrorDir(system.Name()) {
 			if o, _ := statedir.OwnerAt(i.dir.mirrored(system.Name(), name)); o != nil {
 				owned[o.UID] = append(owned[o.UID], stateName{system.Name(), filepath.Join(types.MirroredStates, name)})
 			}
@@ -67,10 +68,10 @@ func (i *instances) ownersOfStates() (map[int][]stateName, error) {
 	return owned, nil
 }
 
-// statesIn returns the states in a directory of a mirror. Names with a dot are those of stages, notes and unfinished loads.
-func (i *instances) statesIn(s *state.State, system, dir string) (all []state.InstanceSpec, _ error) {
+// listMirroredData returns a spec for each service's data in a directory of a mirror. Names with a dot are stages, notes and unfinished loads.
+func (i *instances) listMirroredData(s *state.State, system, dir string) (all []state.InstanceSpec, _ error) {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) { // the disk has never served
+	if errors.Is(err, fs.ErrNotExist) { // no service has ever used the disk
 		return nil, nil
 	}
 	for _, e := range entries {
@@ -78,7 +79,7 @@ func (i *instances) statesIn(s *state.State, system, dir string) (all []state.In
 			continue
 		}
 		r := state.InstanceSpec{System: system, Service: e.Name(), Node: i.cfg.Node, Managed: true, Carrier: state.MirrorKey(system)}
-		r.Container = typeOfState(s, system, filepath.Join(dir, r.Service))
+		r.Container = typeOfData(s, system, filepath.Join(dir, r.Service))
 		r.Spec.Type = r.Container
 		r.Key = state.InstanceKey(r.Node, "found-"+system+"-"+r.Service)
 		all = append(all, r)
@@ -86,8 +87,8 @@ func (i *instances) statesIn(s *state.State, system, dir string) (all []state.In
 	return all, err
 }
 
-// typeOfState returns the type of the state in dir. One that State has forgotten counts as plain files.
-func typeOfState(s *state.State, system, dir string) string {
+// typeOfData returns the service type of the data in dir. Data that State no longer knows counts as plain files.
+func typeOfData(s *state.State, system, dir string) string {
 	service := filepath.Base(dir)
 	var known []string
 	for component := range s.Custody.Refs(state.CustodyKey(system, service, "")) {
@@ -111,12 +112,12 @@ func typeOfState(s *state.State, system, dir string) string {
 	return types.Process
 }
 
-// markMirrored marks the states on a system's mirror that nothing has started since it came here, so that they can be collected.
-func (i *instances) markMirrored(s *state.State, system string) error {
-	if len(i.mirroredNames(system)) == 0 {
+// markMirroredData registers with the modules any data on a mirror that has not been used since the mirror came here, so that gc can find it.
+func (i *instances) markMirroredData(s *state.State, system string) error {
+	if len(i.listMirrorDir(system)) == 0 {
 		return nil
 	}
-	found, err := i.statesIn(s, system, i.dir.mirrored(system, ""))
+	found, err := i.listMirroredData(s, system, i.dir.mirrored(system, ""))
 	for _, r := range found {
 		marks := registry.Open(i.dir.module(r.Spec.Type))
 		in := i.of(s, r, 0)
@@ -129,8 +130,8 @@ func (i *instances) markMirrored(s *state.State, system string) error {
 	return err
 }
 
-// tendMirrors looks after the states on this node's mirrors until ctx ends.
-func (a *Agent) tendMirrors(ctx context.Context) {
+// maintainMirrors periodically fetches encryption keys for this node's mirrors and deletes leftover warm copies on them, until ctx ends.
+func (a *Agent) maintainMirrors(ctx context.Context) {
 	var sweeping sync.Mutex
 	for wait.For(ctx, keepEvery); ctx.Err() == nil; wait.For(ctx, keepEvery) {
 		s := a.cfg.Replica.State()
@@ -139,35 +140,35 @@ func (a *Agent) tendMirrors(ctx context.Context) {
 			if state.IsMirror(component) && plan.Hosts(s, a.cfg.Node, component) {
 				system, _, _ := state.SplitCustodyKey(component)
 				systems = append(systems, system)
-				a.fetchKeys(ctx, s, component)
+				a.fetchMirrorKeys(ctx, s, component)
 			}
 		}
 		if len(systems) > 0 && sweeping.TryLock() {
-			go func() { // held writes may keep it for ever
+			go func() { // a mirror that holds writes may block this goroutine forever
 				defer sweeping.Unlock()
 				for _, system := range systems {
-					a.instances.sweepMirrored(system)
+					a.instances.deleteMirrorWarmCopies(system)
 				}
 			}()
 		}
 	}
 }
 
-// fetchKeys gets a worker the keys with which it would save its copy of a mirror. By then State may not know that it had one.
-func (a *Agent) fetchKeys(ctx context.Context, s *state.State, mirror string) {
+// fetchMirrorKeys gives a worker node the keys that it needs to snapshot its copy of a mirror. Later, State may no longer show that it had a copy.
+func (a *Agent) fetchMirrorKeys(ctx context.Context, s *state.State, mirror string) {
 	for _, component := range s.Carried(mirror) {
 		if !s.Nodes.At(a.cfg.Node).Server && !s.Keys.At(component).ReadBy(a.cfg.Node) && !a.isOffline() {
-			_, _ = a.cfg.States.Key(ctx, component) // each round tries
+			_, _ = a.cfg.States.Key(ctx, component) // the next round tries again
 		}
 	}
 }
 
-// sweepMirrored removes the warm copies that interrupted work has left on a mirror, on whichever node.
-func (i *instances) sweepMirrored(system string) {
+// deleteMirrorWarmCopies removes the warm copies that interrupted work, on any node, has left on a mirror.
+func (i *instances) deleteMirrorWarmCopies(system string) {
 	if !i.replication.Usable(system) {
 		return
 	}
-	stages, _ := filepath.Glob(filepath.Join(i.dir.mirrored(system, mirroredStages), "*")) // only a malformed pattern fails
+	stages, _ := filepath.Glob(filepath.Join(i.dir.mirrored(system, mirrorStageDir), "*")) // only a malformed pattern fails
 	mayLoad := func(r state.Instance) bool { return r.Obsolete || r.Phase != state.Active || i.own.busy(r.Key) }
 	for _, dir := range stages {
 		if slices.ContainsFunc(i.cfg.Replica.State().ServiceInstances(system, filepath.Base(dir)), mayLoad) {
@@ -182,17 +183,17 @@ func (i *instances) sweepMirrored(system string) {
 // MirrorDisks measures this node's copies of mirrors.
 func (a *Agent) MirrorDisks(ctx context.Context) (all []api.MirrorCopy) {
 	for _, m := range a.Replication.Mirrors() {
-		all = append(all, api.MirrorCopy{System: m.System, Primary: m.Primary, Size: m.Reserved, Used: m.Room.Used, Services: a.instances.measureMirrored(ctx, m.System)})
+		all = append(all, api.MirrorCopy{System: m.System, Primary: m.Primary, Size: m.Reserved, Used: m.Room.Used, Services: a.instances.measureMirroredData(ctx, m.System)})
 	}
 	return all
 }
 
-// measureMirrored returns the sizes of the states on a mirror, the largest first. It gives up once writes are held.
-func (i *instances) measureMirrored(ctx context.Context, system string) []api.ServiceDisk {
+// measureMirroredData returns the size of each service's data on a mirror, largest first. It gives up if the mirror starts holding writes.
+func (i *instances) measureMirroredData(ctx context.Context, system string) []api.ServiceDisk {
 	measured := make(chan []api.ServiceDisk, 1)
 	go func() {
 		var all []api.ServiceDisk
-		for _, name := range i.mirroredNames(system) {
+		for _, name := range i.listMirrorDir(system) {
 			if !strings.Contains(name, ".") {
 				all = append(all, api.ServiceDisk{System: system, Service: name, Bytes: disk.Used(ctx, i.dir.mirrored(system, name))})
 			}

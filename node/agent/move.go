@@ -47,7 +47,7 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := a.saveOldCopyAhead(ctx, s, r); err != nil {
+	if err := a.saveOldCopyInAdvance(ctx, s, r); err != nil {
 		return err
 	}
 	last := uint64(1 << 62)
@@ -77,7 +77,7 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 		return 0, err
 	}
 	if from == a.cfg.Node {
-		return a.warmHere(ctx, s, t)
+		return a.warmCopyLocally(ctx, s, t)
 	}
 	taking, cancel := context.WithTimeout(ctx, warmPatience)
 	defer cancel()
@@ -89,7 +89,7 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	if err := a.instances.roomOnServer(ctx, s, r, c.Size); err != nil {
 		return 0, err
 	}
-	if a.instances.isOutOfReach(r) { // its mirror has yet to come here
+	if a.instances.isMirrorUnavailable(r) { // its mirror has yet to come here
 		return c.Fresh, a.cfg.States.Reach(ctx, s, snap)
 	}
 	return c.Fresh, a.cfg.States.WarmFor(ctx, s, snap, t)
@@ -116,7 +116,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	d, err := a.instances.dump(ctx, s, r, data.Running)
 	if err == nil && d.Live && d.Snapshot.Remote != "" {
 		var t data.Target
-		if t, err = a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim)); err == nil {
+		if t, err = a.instances.targetOf(s, r); err == nil {
 			d, err = a.cfg.States.CompleteWarmCopy(ctx, s, t, d)
 		}
 	}
@@ -151,7 +151,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	case wanted == "":
 		d, err = a.instances.dumpFinal(ctx, s, r)
 	default:
-		d, err = a.dumpReturning(ctx, s, r, wanted)
+		d, err = a.dumpBeforeRevert(ctx, s, r, wanted)
 	}
 	if err != nil {
 		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", err)
@@ -233,13 +233,13 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
 	if err == nil {
-		err = a.giveUpOldCopy(ctx, s, r, snap)
+		err = a.saveOldCopyBeforeLoad(ctx, s, r, snap)
 	}
 	var l data.Loaded
 	if err == nil {
 		l, err = a.instances.load(ctx, s, r, snap)
 		f.Missing = errors.As(err, new(data.RemoteError))
-		f.Unloadable = err != nil && c.TakingOver() && a.instances.blamesCopy(ctx, s, r, snap, err)
+		f.Unloadable = err != nil && c.TakingOver() && a.instances.isSnapshotAtFault(ctx, s, r, snap, err)
 	}
 	if err == nil {
 		err = a.instances.stage(r.InstanceSpec).EndRestore() // an interrupted restore from the state's last stay here is obsolete

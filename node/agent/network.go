@@ -9,28 +9,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A start waits for a missing address until the node has had time to choose another.
-const hostPatience, hostPoll = 2 * hostaddr.Patience, 200 * time.Millisecond
+// A start waits for a missing IP address long enough for the node to choose another address.
+const listenAddressTimeout, listenAddressPollInterval = 2 * hostaddr.Patience, 200 * time.Millisecond
 
-// lacksHost reports whether the machine does not have the address that an instance listens on. That is no fault of
-// the instance, and a restart would not help.
-func lacksHost(r state.InstanceSpec) bool {
+// lacksListenAddress reports whether the machine lacks the IP address on which an instance listens. That is not the instance's fault, and a restart
+// would not help.
+func lacksListenAddress(r state.InstanceSpec) bool {
 	return len(r.Spec.Ports) > 0 && hostaddr.Missing(r.Spec.Host)
 }
 
 // AwaitsHost reports whether an instance waits to start because the machine does not have its address.
 func (a *Agent) AwaitsHost() bool { return a.instances.hostless.Load() > 0 }
 
-// awaitHost delays a step while the machine lacks the instance's address, as when it boots before its network.
-func (i *instances) awaitHost(ctx context.Context, _ *state.State, r state.Instance) error {
-	if !lacksHost(r.InstanceSpec) {
+// awaitListenAddress delays a step while the machine lacks the instance's address, as when it boots before its network.
+func (i *instances) awaitListenAddress(ctx context.Context, _ *state.State, r state.Instance) error {
+	if !lacksListenAddress(r.InstanceSpec) {
 		return nil
 	}
 	i.hostless.Add(1)
 	defer i.hostless.Add(-1)
-	wait.Retry(ctx, hostPatience, hostPoll, func() bool {
+	wait.Retry(ctx, listenAddressTimeout, listenAddressPollInterval, func() bool {
 		now, planned := i.cfg.Replica.State().Instances.Get(r.Key)
-		return !lacksHost(r.InstanceSpec) || !planned || now.Obsolete
+		return !lacksListenAddress(r.InstanceSpec) || !planned || now.Obsolete
 	})
 	return ctx.Err()
 }

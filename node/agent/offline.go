@@ -113,7 +113,7 @@ func (a *Agent) awaitQuorum(ctx context.Context, first func(context.Context)) {
 }
 
 func (a *Agent) catchUp(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, commitPatience)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	_, err := a.cfg.Replica.Read(ctx)
 	return err == nil

@@ -5,62 +5,67 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
-// A node may have written after the last snapshot that left it. So its old copy becomes a stray snapshot before it is replaced or deleted.
+// A node's old copy of a service's data may have writes that no snapshot contains. So it is saved as a stray snapshot before it is replaced or
+// deleted.
 
 const (
-	beforeDeletion    = "before a stale copy was deleted"
-	beforeReplacement = "before a stale copy was replaced"
+	reasonBeforeDeletion    = "before a stale copy was deleted"
+	reasonBeforeReplacement = "before a stale copy was replaced"
 )
 
-// giveUpOldCopy saves the stopped copy whose place snapshot by is about to take. After an error, the copy must stay.
-func (a *Agent) giveUpOldCopy(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
+// saveOldCopyBeforeLoad saves the stopped copy of the data that the snapshot by is about to replace. After an error, the copy must be kept.
+func (a *Agent) saveOldCopyBeforeLoad(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot) error {
 	defer a.Garbage.deleting.Lock(r.CustodyKey())()
-	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
+	t, err := a.instances.targetOf(s, r)
 	if err != nil {
 		return err
 	}
-	if err := a.instances.stopFormer(ctx, t); err != nil {
+	if err := a.instances.stopFormerInstance(ctx, t); err != nil {
 		return a.oldCopyError(err)
 	}
 	if mayHaveOwnWrites(s, t) {
 		d, err := a.dumpOldCopy(ctx, s, r, t, by)
 		if err == nil && d.Snapshot.ID != "" {
-			err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement)
+			err = a.Garbage.addStraySnapshot(ctx, s, t, d, reasonBeforeReplacement)
 		}
 		if err != nil {
 			return a.oldCopyError(err)
 		}
 	}
-	a.putReceipt(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // so that what a failed load or start leaves is no stray
+	a.putReceipt(r, reconcile.MoveReceipt(s, r.InstanceSpec, by.ID)) // so that the leftovers of a failed load or start are not saved as a stray snapshot
 	return nil
 }
 
-// stopFormer stops the instance that used a copy last, if a power cut has left it marked as active. Until then the copy counts as live.
-func (i *instances) stopFormer(ctx context.Context, t data.Target) error {
+// stopFormerInstance stops the instance that last used the data, if a power cut has left it recorded as active. Until then the data counts as in use.
+func (i *instances) stopFormerInstance(ctx context.Context, t data.Target) error {
 	module, lists := t.Module.(activate.Lister)
 	if !lists || t.Spec.IsReplicable() {
 		return nil
 	}
 	active, err := module.Activated()
-	if former, found := markOf(t, active); found {
-		former.Spec = t.Instance.Spec // a mark has neither
+	if former, found := findMark(t, active); found {
+		former.Spec = t.Instance.Spec // the module's record has neither Spec nor Managed
 		former.Managed = true
 		return i.stop(ctx, former)
 	}
 	return err
 }
 
-// markOf finds a target's copy among a module's marks. Those of a copy in a carrier tell nothing: it changes with its server.
-func markOf(t data.Target, marks []activate.Instance) (activate.Instance, bool) {
+// findMark finds a target's data among a module's records (marks). It ignores databases hosted in a server, whose data changes with the server.
+func findMark(t data.Target, marks []activate.Instance) (activate.Instance, bool) {
 	for _, in := range marks {
 		samePlace := in.StateDir == t.Instance.StateDir && in.Container == t.Instance.Container
 		if samePlace && !in.Carried && !t.Instance.Carried {
@@ -70,47 +75,47 @@ func markOf(t data.Target, marks []activate.Instance) (activate.Instance, bool) 
 	return activate.Instance{}, false
 }
 
-// mayHaveOwnWrites reports whether a copy may have acknowledged writes that nothing within reach has.
+// mayHaveOwnWrites reports whether a local copy of data may contain acknowledged writes that no reachable snapshot or replica has.
 func mayHaveOwnWrites(s *state.State, t data.Target) bool {
 	takingOver := s.Custody.At(t.Spec.CustodyKey()).TakingOver()
-	isReplica, newest := replicaIn(s, t)
+	isReplica, newest := isReplicaData(s, t)
 	switch {
 	case isReplica:
 		return newest && (takingOver || reconcile.RestoresUnsaved(s, t.Spec.CustodyKey()))
-	case t.Spec.Replicates && takingOver: // a promoted server commits before it is reported active
+	case t.Spec.Replicates && takingOver: // a promoted server accepts commits before it is reported active
 		return true
 	}
 	return !t.Stage.Receipt().Covers(s, t.Spec)
 }
 
-// dumpOldCopy returns no snapshot if there is no copy, or if its server has set it aside as damaged.
+// dumpOldCopy snapshots an old local copy of data. It returns no snapshot if there is no copy, or if its database server has set it aside as damaged.
 func (a *Agent) dumpOldCopy(ctx context.Context, s *state.State, r state.Instance, t data.Target, by state.Snapshot) (data.Dumped, error) {
 	if !r.Replicates {
 		d, _, err := a.instances.dumpReplaced(ctx, s, r, by, false)
 		return d, err
 	}
-	if there, err := a.instances.member(r.InstanceSpec).HasData(); err != nil || !there {
+	if there, err := a.instances.localServer(r.InstanceSpec).HasData(); err != nil || !there {
 		return data.Dumped{}, err
 	}
-	return a.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
+	return a.cfg.oldDataSaver().Save(ctx, s, t, olddata.Awaited)
 }
 
-// saveOldCopyAhead does the work of giveUpOldCopy while the service still runs on another node. It fails only for lack of room,
-// and leaves all other trouble to that: the copy's server may not run yet.
-func (a *Agent) saveOldCopyAhead(ctx context.Context, s *state.State, r state.Instance) error {
-	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
-	if err != nil || !mayHaveOwnWrites(s, t) || !isAtRest(ctx, t) {
+// saveOldCopyInAdvance does the work of saveOldCopyBeforeLoad while the service still runs on another node. It fails only for lack of space. Other
+// errors are left to saveOldCopyBeforeLoad, because the copy's database server may not run yet.
+func (a *Agent) saveOldCopyInAdvance(ctx context.Context, s *state.State, r state.Instance) error {
+	t, err := a.instances.targetOf(s, r)
+	if err != nil || !mayHaveOwnWrites(s, t) || !hasStoppedCopy(ctx, t) {
 		return nil
 	}
-	d, err := a.cfg.oldData().Save(ctx, s, t, olddata.InBackground)
+	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)
 	if err == nil {
-		err = a.Garbage.addStray(ctx, s, t, d, beforeReplacement)
+		err = a.Garbage.addStraySnapshot(ctx, s, t, d, reasonBeforeReplacement)
 	}
 	switch {
 	case err == nil && d.Snapshot.ID == "":
 	case err == nil:
 		a.putReceipt(r, reconcile.StrayReceipt(r.InstanceSpec, d.Snapshot.ID))
-	case disk.IsFull(err) || isStrayLimit(err):
+	case disk.IsFull(err) || isSnapshotLimitError(err):
 		return stays{a.oldCopyError(err)}
 	default:
 		a.cfg.Log.Info("cannot save a service's old data in advance", "service", r.Service, "err", err)
@@ -118,14 +123,13 @@ func (a *Agent) saveOldCopyAhead(ctx context.Context, s *state.State, r state.In
 	return nil
 }
 
-// isAtRest reports whether a module has a copy that nothing writes to.
-func isAtRest(ctx context.Context, t data.Target) bool {
+func hasStoppedCopy(ctx context.Context, t data.Target) bool {
 	marks, err := t.Module.Garbage(ctx)
-	_, found := markOf(t, marks)
+	_, found := findMark(t, marks)
 	return err == nil && found
 }
 
-func isStrayLimit(err error) bool {
+func isSnapshotLimitError(err error) bool {
 	refused := new(state.ResultError)
 	return errors.As(err, &refused) && refused.Result.Code == state.ErrLimit
 }
@@ -134,23 +138,23 @@ func (a *Agent) oldCopyError(err error) error {
 	return fmt.Errorf("the old copy of the data on %s may contain writes that exist nowhere else, and cannot be saved: %w", a.cfg.Name, err)
 }
 
-// putReceipt may fail, as on a full disk. The copy is then dumped once more before it is replaced.
+// putReceipt records that an old copy has been saved. If that fails, as on a full disk, the copy is only dumped once more before it is replaced.
 func (a *Agent) putReceipt(r state.Instance, x reconcile.Receipt) {
 	if err := a.instances.stage(r.InstanceSpec).PutReceipt(x); err != nil {
 		a.cfg.Log.Info("cannot record that a service's old data was saved", "service", r.Service, "err", err)
 	}
 }
 
-// keepStray saves an old copy that is about to be deleted, unless it is a replica without commits of its own.
-func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
-	if is, newest := replicaIn(s, t); is && !newest || isEmptyMember(t) {
+// saveStrayIfNeeded saves an old copy of data that is about to be deleted, unless it is empty or a replica without commits of its own.
+func (g *Garbage) saveStrayIfNeeded(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
+	if is, newest := isReplicaData(s, t); is && !newest || isEmptyServerDir(t) {
 		return nil
 	}
-	return g.saveStray(ctx, s, t, worth, beforeDeletion)
+	return g.saveStraySnapshot(ctx, s, t, worth, reasonBeforeDeletion)
 }
 
-// isEmptyMember reports whether a server's directory is known to have no data, as after an unfinished clone or rewind.
-func isEmptyMember(t data.Target) bool {
+// isEmptyServerDir reports whether a database server's directory is known to have no data, as after an unfinished clone or rewind.
+func isEmptyServerDir(t data.Target) bool {
 	module, replicates := t.Module.(activate.Replicator)
 	if !replicates {
 		return false
@@ -159,20 +163,20 @@ func isEmptyMember(t data.Target) bool {
 	return err == nil && !there
 }
 
-func (g *Garbage) saveStray(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth, why string) error {
-	d, err := g.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
+func (g *Garbage) saveStraySnapshot(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth, why string) error {
+	d, err := g.cfg.oldDataSaver().Save(ctx, s, t, olddata.Awaited)
 	if err != nil {
 		return fmt.Errorf("cannot take a snapshot of old data that may exist only on this node: %w", err)
 	}
 	d.Snapshot.Worth = worth
-	return g.addStray(ctx, s, t, d, why)
+	return g.addStraySnapshot(ctx, s, t, d, why)
 }
 
-// addStray records the dump of an old copy, unless its data are safe already or nothing was left of them.
-func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
+// addStraySnapshot records the dump of an old copy as a stray snapshot, unless the dump is empty or another snapshot already has its data.
+func (g *Garbage) addStraySnapshot(ctx context.Context, s *state.State, t data.Target, d data.Dumped, why string) error {
 	if d.Snapshot.ID == "" || !reconcile.NeedsStray(s, t.Spec, d.Snapshot.ID) {
 		g.cfg.States.Settle(d.Snapshot)
-		return g.settleLossBy(ctx, s, t, d.Snapshot.ID)
+		return g.settleLossOfCopy(ctx, s, t, d.Snapshot.ID)
 	}
 	d.Snapshot.Why = why + d.Damage
 	d.Snapshot.Stray = true
@@ -185,13 +189,66 @@ func (g *Garbage) addStray(ctx context.Context, s *state.State, t data.Target, d
 		return fmt.Errorf("cannot record a snapshot of old data that exists only on this node: %w", err)
 	}
 	g.cfg.emit("stray", t.Spec, "the service's old copy on this node contained data that was in no snapshot: that data is kept as snapshot %d", snap.Generation)
-	return g.settleLossBy(ctx, s, t, snap.ID)
+	return g.settleLossOfCopy(ctx, s, t, snap.ID)
 }
 
-// settleLossBy is settleLoss, unless the copy may be one from before the state moved onto a mirror that is still to be saved.
-func (g *Garbage) settleLossBy(ctx context.Context, s *state.State, t data.Target, snapshot string) error {
+// settleLossOfCopy calls settleLoss, unless this copy predates the data's move onto a mirror and the mirror's own copy still has to be saved.
+func (g *Garbage) settleLossOfCopy(ctx context.Context, s *state.State, t data.Target, snapshot string) error {
 	if !t.Spec.OnMirror() && t.Stage.Receipt().Continued && g.instances.replication.HidesWrites(s, t.Spec.System) {
 		return nil
 	}
 	return g.settleLoss(ctx, s, t.Spec.CustodyKey(), snapshot)
+}
+
+// saveOldMirrorCopy saves each service's data in an outdated copy of a mirror as a stray snapshot. If one fails, the others are still saved, and the
+// error keeps the copy from being deleted.
+func (a *Agent) saveOldMirrorCopy(ctx context.Context, system, states string, worth replication.Worth) error {
+	s, err := a.cfg.Replica.Read(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := a.instances.listMirroredData(s, system, states)
+	for _, r := range found {
+		if failed := a.saveOldMirroredData(ctx, s, r, states, worth); failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", r.Service, failed))
+		}
+	}
+	return err
+}
+
+func (a *Agent) saveOldMirroredData(ctx context.Context, s *state.State, r state.InstanceSpec, states string, worth replication.Worth) error {
+	stage := data.Stage(filepath.Join(states, mirrorStageDir, r.Service))
+	if stage.Receipt().Covers(s, r) {
+		return nil
+	}
+	if err := stage.ForgetScans(); err != nil { // the scan cache describes the primary's files, and this copy may have other bytes in them
+		return err
+	}
+	in := a.instances.of(s, r, 0)
+	in.StateDir = filepath.Join(states, r.Service)
+	t, err := a.instances.target(r, in)
+	if err != nil {
+		return err
+	}
+	t.Stage = stage
+	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.Detached)
+	if err != nil {
+		return err
+	}
+	if worth == replication.LostCommits {
+		d.Snapshot.Worth = state.WorthLostCommits
+	}
+	return a.Garbage.addStraySnapshot(ctx, s, t, d, "the copy of the mirror that was left on "+a.cfg.Name)
+}
+
+// deleteDamagedMirrors deletes the disk images of a system's mirror that were set aside because they did not mount.
+func (g *Garbage) deleteDamagedMirrors(req api.GCRequest) (out []api.CollectedState) {
+	if len(req.Services) > 0 && !slices.Contains(req.Services, state.MirrorService) {
+		return nil
+	}
+	images, _ := filepath.Glob(filepath.Join(g.instances.dir.damagedMirrors(req.System), "*.img")) // system names contain no glob characters
+	for _, image := range images {
+		out = append(out, g.removePath(req, image, state.MirrorService, image+" is an old copy of the mirrored disk that cannot be mounted"))
+	}
+	return out
 }

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	keeperPatience = 30 * time.Second // for steps under way to end, and for the new keeper to answer
-	keeperPoll     = 20 * time.Millisecond
+	keeperReplaceTimeout = 30 * time.Second // for running steps to end, and for the new keeper to answer
+	keeperPollInterval   = 20 * time.Millisecond
 )
 
-// ReplaceOldKeeper replaces a keeper that cannot be replaced in place, and reports whether there was one. Its services
-// stop, dependents first, and start under the new keeper in the reverse order. They stay active in State, so the agent
-// loop repairs whatever an interruption leaves stopped.
+// ReplaceOldKeeper restarts a keeper (process supervisor) that is too old to be upgraded in place, and reports whether there was one. Its services
+// stop, dependents first, and start under the new keeper in the reverse order. They stay active in State, so after an interruption the agent loop
+// restarts them.
 func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error) {
 	if !a.replacingKeeper.CompareAndSwap(false, true) {
 		return false, &api.Error{Code: api.CodeConflict, Message: "the keeper of " + a.cfg.Name + " is already being replaced", Hint: "See isonomia status."}
@@ -39,13 +39,13 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	}
 	waves := stopOrder(alive, func(r state.Instance) bool { m := a.modules.of(r.Spec.Type); return m == nil || !m.underKeeper })
 	held := slices.Concat(waves...)
-	if err := a.holdAll(ctx, held); err != nil {
+	if err := a.reserveAll(ctx, held); err != nil {
 		return false, err
 	}
 	for _, wave := range waves {
 		var stops sync.WaitGroup
 		for _, r := range wave {
-			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // what does not stop ends with the keeper
+			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // a process that does not stop ends with the keeper
 		}
 		stops.Wait()
 	}
@@ -57,14 +57,14 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	for _, wave := range slices.Backward(waves) {
 		a.releaseAll(wave)
 		if err == nil {
-			err = a.awaitRepair(ctx, wave)
+			err = a.awaitRestarts(ctx, wave)
 		}
 	}
 	return true, err
 }
 
-// stopOrder returns groups of instances that can stop together, dependents first. Those that stay are left out, but still
-// link others: a program needs the server of its database.
+// stopOrder returns groups of instances that can stop together, dependents first. Instances for which stays is true are omitted, but still affect the
+// order: a program depends on the server of its database.
 func stopOrder(left []state.Instance, stays func(state.Instance) bool) (waves [][]state.Instance) {
 	for len(left) > 0 {
 		now, later := unneeded(left)
@@ -73,10 +73,10 @@ func stopOrder(left []state.Instance, stays func(state.Instance) bool) (waves []
 	return waves
 }
 
-// holdAll reserves all of the instances or none, so that the agent loop leaves them alone.
-func (a *Agent) holdAll(ctx context.Context, instances []state.Instance) error {
+// reserveAll reserves all of the instances or none, so that the agent loop leaves them alone.
+func (a *Agent) reserveAll(ctx context.Context, instances []state.Instance) error {
 	for i, r := range instances {
-		if !wait.Retry(ctx, keeperPatience, keeperPoll, func() bool { return a.own.reserve(r.Key, reconcile.StepKill) }) {
+		if !wait.Retry(ctx, keeperReplaceTimeout, keeperPollInterval, func() bool { return a.own.reserve(r.Key, reconcile.StepKill) }) {
 			a.releaseAll(instances[:i])
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 				Hint: "Nothing was stopped. Try again later; see isonomia status."}
@@ -97,20 +97,20 @@ func (a *Agent) restartKeeper(ctx context.Context) error {
 	if err := a.cfg.Keeper.Retire(ctx); err != nil {
 		return fmt.Errorf("stop the keeper of %s: %w", a.cfg.Name, err)
 	}
-	if !wait.Retry(ctx, keeperPatience, keeperPoll, func() bool { old, err := a.cfg.Keeper.Old(ctx); return !old && err == nil }) {
+	if !wait.Retry(ctx, keeperReplaceTimeout, keeperPollInterval, func() bool { old, err := a.cfg.Keeper.Old(ctx); return !old && err == nil }) {
 		return fmt.Errorf("the new keeper process of %s does not answer: see keeper.log in its data directory", a.cfg.Name)
 	}
-	a.observe(ctx, a.cfg.Replica.State()) // or the old processes would still count as running
+	a.observe(ctx, a.cfg.Replica.State()) // otherwise the old processes would still count as running
 	return nil
 }
 
-// awaitRepair waits until those of the instances that are still active run again.
-func (a *Agent) awaitRepair(ctx context.Context, instances []state.Instance) error {
+// awaitRestarts waits until each of the instances runs again, or is no longer active.
+func (a *Agent) awaitRestarts(ctx context.Context, instances []state.Instance) error {
 	for _, r := range instances {
 		repaired := func() bool {
 			return a.own.runs(r.Key) || a.cfg.Replica.State().Instances.At(r.Key).Phase != state.Active
 		}
-		if !wait.Retry(ctx, plan.StartWithin(r.InstanceSpec)+reconcile.LeaseTTL, keeperPoll, repaired) {
+		if !wait.Retry(ctx, plan.StartWithin(r.InstanceSpec)+reconcile.LeaseTTL, keeperPollInterval, repaired) {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the keeper process of %s was replaced, but %s has not started again", a.cfg.Name, r.Service),
 				Hint: "The agent keeps trying. See isonomia status --system " + r.System + "."}
 		}

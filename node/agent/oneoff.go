@@ -16,47 +16,47 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// oneOffs are the instances of isonomia run on this node. State does not know them, but they write to the files of services.
-// So whatever needs those files still must pause or exclude them here.
+// oneOffs tracks the temporary instances of "isonomia run" on this node. State does not know them, but they write to services' files. So any
+// operation that needs those files unchanged must pause or exclude them here.
 type oneOffs struct {
-	programs process.OneOffs
-	sweep    sync.Once // of what an earlier agent has left; it comes before the first start
+	programs    process.OneOffs
+	cleanupOnce sync.Once // stops the instances that an earlier agent left, before the first start
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	running  map[*oneOff]bool
 	excluded map[stateName]int
 }
 
 type oneOff struct {
-	start  string // the keeper's id
-	writes []stateName
-	end    context.CancelCauseFunc
-	gone   chan struct{}
+	processID string // the keeper's id of the process
+	writes    []stateName
+	cancel    context.CancelCauseFunc
+	done      chan struct{}
 }
 
-// RunOneOff calls run with a fresh instance that is like r, but gets no connections. run must return when its context ends.
+// RunOneOff calls run with a temporary instance that resembles r but gets no connections. run must return when its context ends.
 func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
 	i, s := a.instances, a.cfg.Replica.State()
-	i.sweepOnce(context.WithoutCancel(ctx))
+	i.cleanUpLeftoversOnce(context.WithoutCancel(ctx))
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"unpack image", i.unpackImage},
 		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitNetworkOwner}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return err
 	}
 	if _, err := i.stage(r.InstanceSpec).RestoringIn(restoreEpoch(s, r)); r.Managed && err == nil {
-		return dataInUse(r.Service)
+		return dataInUseError(r.Service)
 	}
 	spec := r.InstanceSpec
 	spec.Key += "-" + rand.Text()[:8]
 	in := i.of(s, spec, r.Claim)
-	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // only then does the node keep a lease
+	in.Exclusive = r.Exclusive && r.Phase == state.Active && r.OnDemand == nil // the node holds a lease for the service only in this case
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	if r.Exclusive && !in.Exclusive {
-		go a.endWhenOffline(ctx, end)
+		go a.cancelWhenOffline(ctx, end)
 	}
-	o := &oneOff{start: i.oneOffs.programs.StartID(in), writes: filesOf(s, r), end: end, gone: make(chan struct{})}
-	unlock := a.paused.Lock(r.Key) // a snapshot that is under way would not pause it
+	o := &oneOff{processID: i.oneOffs.programs.StartID(in), writes: writableData(s, r), cancel: end, done: make(chan struct{})}
+	unlock := a.paused.Lock(r.Key) // wait for a running snapshot, which would not pause the new process
 	if err := i.oneOffs.add(o); err != nil {
 		unlock()
 		return err
@@ -74,46 +74,46 @@ func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(contex
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// endWhenOffline stands in for a lease: another node may take the service over.
-func (a *Agent) endWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
+// cancelWhenOffline ends a one-off command that has no lease once the node is cut off, because another node may then take the service over.
+func (a *Agent) cancelWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
 	for ctx.Err() == nil && !a.isOffline() {
 		wait.For(ctx, time.Second)
 	}
 	end(&api.Error{Code: api.CodeNoQuorum, Message: "the command was stopped, because its node cannot reach the cluster", Hint: "See isonomia members."})
 }
 
-// ServesDatabase reports whether a database server from r's image runs on its data. A second one would not notice it, and damage them.
+// ServesDatabase reports whether a database server from r's image is running on r's data. A second server would not notice it, and would damage the
+// data.
 func (a *Agent) ServesDatabase(r state.Instance) bool {
 	_, is := a.instances.databaseOf(a.cfg.Replica.State(), r.InstanceSpec)
 	return is && r.Phase.Alive()
 }
 
-func (i *instances) sweepOnce(ctx context.Context) {
-	i.oneOffs.sweep.Do(func() {
+func (i *instances) cleanUpLeftoversOnce(ctx context.Context) {
+	i.oneOffs.cleanupOnce.Do(func() {
 		if err := i.host.sweepOneOffs(ctx); err != nil {
-			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a new keeper has none
+			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a new keeper has no such instances
 		}
 		i.sweep(ctx)
 	})
 }
 
-// filesOf returns the states whose files an instance may write: its own, and local ones that no server stands before.
-func filesOf(s *state.State, r state.Instance) []stateName {
+// writableData returns the services whose files an instance may write: its own, and its local dependencies that are plain files, such as volumes.
+func writableData(s *state.State, r state.Instance) []stateName {
 	all := []stateName{{r.System, r.Service}}
 	for _, on := range r.DependsOn {
-		if d, ok := s.Dependency(on); ok && d.Node == r.Node && isPlainState(d.Spec.Type) {
+		if d, ok := s.Dependency(on); ok && d.Node == r.Node && isPlainFilesType(d.Spec.Type) {
 			all = append(all, stateName{d.System, d.Service})
 		}
 	}
 	return all
 }
 
-// isPlainState reports whether a type is files without a program, such as a volume.
-func isPlainState(typ string) bool {
+func isPlainFilesType(typ string) bool {
 	return types.Of(typ).StateDir && types.Of(typ).Ports == 0 && !types.Runs(typ)
 }
 
-func dataInUse(service string) error {
+func dataInUseError(service string) error {
 	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("the command cannot run while the data of %s is being saved, restored or moved", service),
 		Hint: "Run the command again when that operation has finished; see isonomia events."}
 }
@@ -123,7 +123,7 @@ func (all *oneOffs) add(o *oneOff) error {
 	defer all.mu.Unlock()
 	for _, name := range o.writes {
 		if all.excluded[name] > 0 {
-			return dataInUse(name.service)
+			return dataInUseError(name.service)
 		}
 	}
 	if all.running == nil {
@@ -137,11 +137,11 @@ func (all *oneOffs) remove(o *oneOff) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	delete(all.running, o)
-	close(o.gone)
+	close(o.done)
 }
 
-// writing returns those that may write one of the states.
-func (all *oneOffs) writing(names ...stateName) (found []*oneOff) {
+// writersOf returns the running one-off instances that may write the data of any of the named services.
+func (all *oneOffs) writersOf(names ...stateName) (found []*oneOff) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for o := range all.running {
@@ -152,7 +152,7 @@ func (all *oneOffs) writing(names ...stateName) (found []*oneOff) {
 	return found
 }
 
-// exclude ends those that may write a state, and refuses new ones until admit is called.
+// exclude stops the one-off instances that may write a service's data, and refuses new ones until admit is called.
 func (all *oneOffs) exclude(system, service string) (admit func()) {
 	name := stateName{system, service}
 	count := func(by int) {
@@ -164,15 +164,16 @@ func (all *oneOffs) exclude(system, service string) (admit func()) {
 		all.excluded[name] += by
 	}
 	count(1)
-	for _, o := range all.writing(name) {
-		o.end(dataInUse(service))
-		<-o.gone
+	for _, o := range all.writersOf(name) {
+		o.cancel(dataInUseError(service))
+		<-o.done
 	}
 	return func() { count(-1) }
 }
 
-// startsOfWriters returns the keeper's ids for the instances with these keys, for their one-offs, and for all others that write r.
-func (a *Agent) startsOfWriters(stores []state.Instance, keys []string) (starts []string) {
+// writerProcessIDs returns the keeper's process ids of the instances with these keys, and of the one-off instances that write their data or the
+// stores.
+func (a *Agent) writerProcessIDs(stores []state.Instance, keys []string) (starts []string) {
 	s := a.cfg.Replica.State()
 	var names []stateName
 	for _, r := range stores {
@@ -185,8 +186,8 @@ func (a *Agent) startsOfWriters(stores []state.Instance, keys []string) (starts 
 		writer := s.Specs.At(key)
 		names = append(names, stateName{writer.System, writer.Service})
 	}
-	for _, o := range a.instances.oneOffs.writing(names...) {
-		starts = append(starts, o.start)
+	for _, o := range a.instances.oneOffs.writersOf(names...) {
+		starts = append(starts, o.processID)
 	}
 	return starts
 }

@@ -460,7 +460,7 @@ func (o *own) observed(s *state.State) map[string]Observation {
 		}
 		if r.Phase == state.Active {
 			ob.Restarts = max(0, o.starts[key].Attempt&(1<<tryBits-1)-max(0, r.Attempts-1))
-			ob.tellExit(r, p, f)
+			ob.applyRestartPolicy(r, p, f)
 		}
 		out[key] = ob
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// permits keeps this node's reconcile.Permits in a directory. Each is an empty file named TERM.MARK.SYSTEM.SERVICE, so
-// one sync serves any number of them, and a state can still be given away when the disk is full.
+// permits stores this node's reconcile.Permits (the durations of its services' leases) in a directory. Each is an empty file named
+// TERM.MARK.SYSTEM.SERVICE, so one sync covers any number of them, and data can still move away when the disk is full.
 type permits struct {
-	dir string
-	now atomic.Pointer[reconcile.Permits] // readers do not wait for the disk
+	dir     string
+	current atomic.Pointer[reconcile.Permits] // atomic, so that readers do not wait for the disk
 
-	mu       sync.Mutex        // guards the directory and what follows
-	marks    map[string]uint64 // by key; also for a lease whose permit is yet to be written
+	mu       sync.Mutex        // guards the directory and the fields below
+	marks    map[string]uint64 // by lease key, including leases whose permit has not been written yet
 	unsynced bool
 }
 
@@ -38,7 +38,7 @@ func parsePermit(name string) (key string, p reconcile.Permit, ok bool) {
 	return key, p, err == nil && p.Term > 0 && permitName(key, p) == name
 }
 
-// load reads the directory. Of two permits for one service, as a restored backup may leave them, the later one stays.
+// load reads the permits from their directory. If a service has two, as after restoring the machine from a backup, the later permit is kept.
 func (p *permits) load() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -60,20 +60,20 @@ func (p *permits) load() error {
 		}
 		all[key] = permit
 	}
-	p.now.Store(&all)
+	p.current.Store(&all)
 	p.unsynced = true // the previous agent may have died before its sync
 	return err
 }
 
 // all returns the permits. The caller must not change them.
 func (p *permits) all() reconcile.Permits {
-	if all := p.now.Load(); all != nil {
+	if all := p.current.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-// mark makes sure that no State from before the claim starts these services after a reboot.
+// mark records a claim's log index in the services' permits, so that after a reboot no older State can start those services.
 func (p *permits) mark(keys []string, claim uint64) error {
 	return p.change(func(all reconcile.Permits) {
 		if p.marks == nil {
@@ -86,8 +86,8 @@ func (p *permits) mark(keys []string, claim uint64) error {
 	})
 }
 
-// lower shortens the permits that are longer than the items' terms, and deletes those in drop.
-func (p *permits) lower(items []state.HeldLease, drop []string) error {
+// shorten reduces the permits to the lease terms in items, where those are shorter, and deletes the permits in drop.
+func (p *permits) shorten(items []state.HeldLease, drop []string) error {
 	return p.change(func(all reconcile.Permits) {
 		for _, item := range items {
 			all[item.Key] = reconcile.Permit{Term: min(all[item.Key].Term, item.Term), Mark: all[item.Key].Mark}
@@ -98,8 +98,8 @@ func (p *permits) lower(items []state.HeldLease, drop []string) error {
 	})
 }
 
-// raise gives the permits the terms that the log accepted at index. A new permit is marked with that index.
-func (p *permits) raise(items []state.HeldLease, index uint64) error {
+// grant gives the permits the lease terms that the log accepted at index. A new permit is marked with that index.
+func (p *permits) grant(items []state.HeldLease, index uint64) error {
 	return p.change(func(all reconcile.Permits) {
 		for _, item := range items {
 			all[item.Key] = reconcile.Permit{Term: item.Term, Mark: max(p.marks[item.Key], cmp.Or(all[item.Key].Mark, index))}
@@ -123,7 +123,7 @@ func (p *permits) change(edit func(reconcile.Permits)) (err error) {
 	for key, permit := range wanted {
 		err = errors.Join(err, p.write(written, key, permit))
 	}
-	p.now.Store(&written)
+	p.current.Store(&written)
 	if p.unsynced {
 		failed := durable.SyncDir(p.dir)
 		p.unsynced, err = failed != nil, errors.Join(err, failed)
@@ -131,7 +131,7 @@ func (p *permits) change(edit func(reconcile.Permits)) (err error) {
 	return err
 }
 
-// write changes the file of one permit, and notes the result in written.
+// write changes the file of one permit, and records the result in written.
 func (p *permits) write(written reconcile.Permits, key string, permit reconcile.Permit) (err error) {
 	old, exists := written[key]
 	if permit == old || !exists && permit.Term == 0 {
@@ -141,7 +141,7 @@ func (p *permits) write(written reconcile.Permits, key string, permit reconcile.
 	switch {
 	case !exists:
 		err = p.create(to)
-	case permit.Term == 0 || os.Rename(from, to) != nil: // having no file is always safe; the permit holds until the agent ends
+	case permit.Term == 0 || os.Rename(from, to) != nil: // a missing file is always safe, and the permit stays valid in memory until the agent ends
 		err = os.RemoveAll(from)
 	}
 	if err != nil {

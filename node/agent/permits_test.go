@@ -20,8 +20,8 @@ func TestPermitsOutliveTheAgent(t *testing.T) {
 		held = append(held, state.HeldLease{Key: key, Term: state.Unlimited})
 	}
 	next := &permits{dir: p.dir}
-	err := errors.Join(p.load(), p.mark([]string{"s/early", "s/none"}, 8), p.raise(held, 7), p.mark([]string{"s/marked"}, 9),
-		p.lower([]state.HeldLease{{Key: "s/shorter", Term: time.Minute}, {Key: "s/released"}, {Key: "s/new", Term: time.Minute}}, []string{"s/revoked"}),
+	err := errors.Join(p.load(), p.mark([]string{"s/early", "s/none"}, 8), p.grant(held, 7), p.mark([]string{"s/marked"}, 9),
+		p.shorten([]state.HeldLease{{Key: "s/shorter", Term: time.Minute}, {Key: "s/released"}, {Key: "s/new", Term: time.Minute}}, []string{"s/revoked"}),
 		os.WriteFile(filepath.Join(p.dir, permitName("s/shorter", reconcile.Permit{Term: state.Unlimited, Mark: 7})), nil, 0o600),
 		os.WriteFile(filepath.Join(p.dir, "notes.txt"), nil, 0o600), next.load())
 	want := reconcile.Permits{"s/early": {Term: state.Unlimited, Mark: 8}, "s/marked": {Term: state.Unlimited, Mark: 9}, "s/shorter": {Term: time.Minute, Mark: 7}}

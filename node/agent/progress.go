@@ -20,12 +20,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/startup"
 )
 
-// This file gives more time to a start that makes progress with data: see health.StartLimit.
+// This file extends the deadline of a starting service while it makes progress on its data; see health.StartLimit.
 
-const sampleEvery = time.Second
+const progressSampleInterval = time.Second
 
-// startAdvised is instances.start, with what the agent knows of the predecessor's ports and of the program's progress.
-func (a *Agent) startAdvised(ctx context.Context, s *state.State, r state.Instance) error {
+// startWithAdvice calls instances.start, and tells the module about the previous version's ports and the program's progress.
+func (a *Agent) startWithAdvice(ctx context.Context, s *state.State, r state.Instance) error {
 	work, stop := a.instances.watchProgress(ctx, r)
 	defer stop()
 	defer a.watchUnready(ctx, r)()
@@ -35,79 +35,79 @@ func (a *Agent) startAdvised(ctx context.Context, s *state.State, r state.Instan
 		}
 		return work.overtime(ctx, age, deadline)
 	}}
-	if r.IsJob() { // its deadline limits the run
+	if r.IsJob() { // a job's deadline limits its whole run
 		advice.Overtime = nil
 	}
-	before := a.portsBefore(ctx, s, r)
+	before := a.previousPorts(ctx, s, r)
 	if r.Trial && before.Listens() {
 		advice.Serves = func(pid int) bool { return a.instances.portsOf(r, pid).ServesAs(before) }
 	}
 	err := a.instances.start(process.WithAdvice(ctx, advice), s, r)
 	if late := new(activate.NotReadyError); errors.As(err, &late) {
-		late.Last += work.outcome()
+		late.Last += work.failureDetail()
 		if now := a.cfg.Replica.State().Instances.Ref(r.Key); now != nil && now.IsUnready() && reconcile.Deployed(s, r) {
 			late.Last += "; the start was given more time so that the service could be set up"
-			return worse{err} // each further try would take as long again
+			return regressionError{err} // a retry would take just as long
 		}
-		lacksFormerPort := before.Listens() && a.instances.healthOf(&r.InstanceSpec) == nil
-		if lacksFormerPort || work.isAtLimit && reconcile.Deployed(s, r) { // each further try would keep the service down as long again
-			return worse{err}
+		lacksFormerPort := before.Listens() && a.instances.healthCheckOf(&r.InstanceSpec) == nil
+		if lacksFormerPort || work.isAtLimit && reconcile.Deployed(s, r) { // a retry would keep the service down just as long
+			return regressionError{err}
 		}
 	}
 	return err
 }
 
-// progress watches one instance during one wait. Its methods are not called concurrently.
-type progress struct {
+// progressWatch watches whether one starting instance makes progress on its data. Its methods must not be called concurrently.
+type progressWatch struct {
 	instances *instances
-	of        state.Instance
+	instance  state.Instance
 	work      startup.Work
 
-	granted   time.Duration // the age that the start may reach
-	isTold    bool          // people know that it gets more time
+	granted   time.Duration // how long the start may take in total so far
+	hasWarned bool          // users were warned that the start gets more time
 	isAtLimit bool
 }
 
-func (i *instances) watchProgress(ctx context.Context, r state.Instance) (p *progress, stop func()) {
-	p = &progress{instances: i, of: r}
+func (i *instances) watchProgress(ctx context.Context, r state.Instance) (p *progressWatch, stop func()) {
+	p = &progressWatch{instances: i, instance: r}
 	ctx, cancel := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		for wait.For(ctx, sampleEvery); ctx.Err() == nil; wait.For(ctx, sampleEvery) {
+		for wait.For(ctx, progressSampleInterval); ctx.Err() == nil; wait.For(ctx, progressSampleInterval) {
 			p.sample()
 		}
 	})
 	return p, func() {
 		cancel()
 		sampler.Wait()
-		i.warnings.Delete(startWarning{r.Key, aboutProgress})
+		i.warnings.Delete(startWarning{r.Key, topicProgress})
 	}
 }
 
-func (p *progress) sample() {
-	if pid := p.instances.own.pid(p.of.Key); pid != 0 {
+func (p *progressWatch) sample() {
+	if pid := p.instances.own.pid(p.instance.Key); pid != 0 {
 		p.work.Sample(pid)
 	}
 }
 
-// overtime implements process.Advice.
-func (p *progress) overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
+// overtime returns how much longer a start of this age may take. It implements process.Advice.Overtime.
+func (p *progressWatch) overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
 	if age < p.granted {
 		return p.granted - age
 	}
-	if left := p.instances.holdsOf(&p.of.InstanceSpec).Left(deadline); left > 0 {
+	if left := p.instances.holdsOf(&p.instance.InstanceSpec).Left(deadline); left > 0 {
 		return left
 	}
-	i, limit := p.instances, health.StartLimit(p.of.InstanceSpec, deadline)
+	i, limit := p.instances, health.StartLimit(p.instance.InstanceSpec, deadline)
 	if p.isAtLimit = age >= limit; p.isAtLimit {
 		return 0
 	}
 	asked := time.Now()
 	p.sample()
 	what := "the service is working on its data"
-	idle := asked.Sub(p.work.LastProgress(ctx, i.dataDirs(i.cfg.Replica.State(), p.of)))
+	idle := asked.Sub(p.work.LastProgress(ctx, i.dataDirs(i.cfg.Replica.State(), p.instance)))
 	if idle >= deadline {
-		other := i.progressElsewhere(ctx, p.of, deadline)
+		other := i.progressElsewhere(ctx, p.instance, deadline)
 		if other.Service == "" {
 			return 0
 		}
@@ -115,24 +115,24 @@ func (p *progress) overtime(ctx context.Context, age, deadline time.Duration) ti
 		idle = other.Idle
 	}
 	p.granted = min(age-max(idle, 0)+deadline, limit)
-	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // most programs write something as they begin
-		p.tell(fmt.Sprintf("%s, so its start may take longer than %v. The start fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
+	if isNoticeable := p.granted > deadline+deadline/4; isNoticeable { // warn only then, because most programs write something when they start
+		p.warn(fmt.Sprintf("%s, so its start may take longer than %v. The start fails after that long without progress, or after %v in all; isonomia abort ends a deploy", what, deadline, limit))
 	}
 	return p.granted - age
 }
 
-func (p *progress) tell(text string) {
-	p.instances.warnings.Store(startWarning{p.of.Key, aboutProgress}, text)
-	if !p.isTold {
-		p.instances.cfg.emit("warning", p.of.InstanceSpec, "%s", text)
+func (p *progressWatch) warn(text string) {
+	p.instances.warnings.Store(startWarning{p.instance.Key, topicProgress}, text)
+	if !p.hasWarned {
+		p.instances.cfg.emit("warning", p.instance.InstanceSpec, "%s", text)
 	}
-	p.isTold = true
+	p.hasWarned = true
 }
 
-// outcome returns what the reason of a failure should add.
-func (p *progress) outcome() string {
+// failureDetail returns the text about extended deadlines that is appended to the reason for a failed start.
+func (p *progressWatch) failureDetail() string {
 	switch {
-	case !p.isTold:
+	case !p.hasWarned:
 		return ""
 	case p.isAtLimit:
 		return fmt.Sprintf("; activity on its data extended the time allowed for the start to the limit of %v", p.granted.Round(time.Second))
@@ -140,7 +140,6 @@ func (p *progress) outcome() string {
 	return fmt.Sprintf("; activity on its data extended the time allowed for the start to %v, but that activity has stopped", p.granted.Round(time.Second))
 }
 
-// dataDirs returns where a local instance keeps data.
 func (i *instances) dataDirs(s *state.State, r state.Instance) (dirs []startup.Dir) {
 	var ofOthers []string
 	for o := range s.SystemRefs(r.System) {
@@ -161,7 +160,7 @@ func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 	if r.Mirrored {
 		stateOf = i.dir.mirrored
 	}
-	for _, name := range filesOf(s, r)[1:] {
+	for _, name := range writableData(s, r)[1:] {
 		mounts := slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared != name.service })
 		hasData := func(b state.Bind) bool { return !b.ReadOnly && !health.IsLogDirectory(b.At) }
 		if len(mounts) == 0 || slices.ContainsFunc(mounts, hasData) {
@@ -176,15 +175,15 @@ func (i *instances) writablePaths(s *state.State, r state.Instance) []string {
 	return paths
 }
 
-// progressElsewhere looks for a service that works for a container, as a database does in a migration. Compose files need
-// not name their dependencies, so all nodes of the system are asked.
+// progressElsewhere looks for another service that is working for a starting container, such as a database during a migration. Compose files need not
+// name their dependencies, so all nodes of the system are asked.
 func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, within time.Duration) rpc.ProgressAnswer {
 	pid := i.own.pid(r.Key)
 	if pid == 0 || !r.Spec.Launch.Container.HasGateway() || !i.portsOf(r, pid).MayBeMigrating() {
 		return rpc.ProgressAnswer{}
 	}
 	q := rpc.ProgressRequest{System: r.System, Service: r.Service, Ports: startup.PeerPorts(pid), Within: within}
-	answer := i.progressFor(ctx, q)
+	answer := i.findWorkingService(ctx, q)
 	s, asked := i.cfg.Replica.State(), map[string]bool{r.Node: true}
 	for o := range s.SystemRefs(r.System) {
 		if answer.Service != "" || asked[o.Node] || s.Nodes.At(o.Node).Down {
@@ -199,12 +198,12 @@ func (i *instances) progressElsewhere(ctx context.Context, r state.Instance, wit
 	return answer
 }
 
-// HandleProgress answers rpc.Progress.
+// HandleProgress tells another node whether a service here is changing its data, and so may be what a starting container waits for.
 func (a *Agent) HandleProgress(ctx context.Context, q rpc.ProgressRequest) (rpc.ProgressAnswer, error) {
-	return a.instances.progressFor(ctx, q), nil
+	return a.instances.findWorkingService(ctx, q), nil
 }
 
-func (i *instances) progressFor(ctx context.Context, q rpc.ProgressRequest) rpc.ProgressAnswer {
+func (i *instances) findWorkingService(ctx context.Context, q rpc.ProgressRequest) rpc.ProgressAnswer {
 	s := i.cfg.Replica.State()
 	for o := range s.SystemRefs(q.System) {
 		pid := i.own.pid(o.Key)

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// promiseEvery is how often a primary asks its replicas while the renewal of its lease is overdue.
-	promiseEvery = time.Second
-	// settlingTime is how long a new agent keeps a mounted mirror without a lease. After an upgrade it replaces keeper, proxy and
-	// relay, which interrupts the mirror's link just when a slow machine is too busy to renew its lease.
-	settlingTime = 90 * time.Second
+	// promiseInterval is how often a primary asks its replicas for promises while the renewal of its lease is overdue.
+	promiseInterval = time.Second
+	// mirrorStartupGrace is how long a new agent keeps a mirror mounted without a lease. After an upgrade the agent replaces keeper, proxy and relay,
+	// which interrupts the mirror's link just when a slow machine is too busy to renew its lease.
+	mirrorStartupGrace = 90 * time.Second
 )
 
-// promises are those of replicas not to be promoted: see package reconcile.
+// promises tracks replicas' time-limited promises not to be promoted, which let a primary run without a lease; see package reconcile.
 type promises struct {
 	mu    sync.Mutex
-	held  map[promise]time.Duration // their ends, on keeper.Boottime
-	given map[string]time.Time      // by component
+	held  map[promiseKey]time.Duration // when each received promise expires, on the keeper.Boottime clock
+	given map[string]time.Time         // when this node last gave a promise, by custody key
 }
 
-type promise struct{ component, node string }
+type promiseKey struct{ component, node string }
 
-// promised returns the components whose primaries on this node have all the promises that they need.
-func (a *Agent) promised() map[string]bool {
+// promisedPrimaries reports, by custody key, whether each primary on this node has all the promises that it needs from its replicas.
+func (a *Agent) promisedPrimaries() map[string]bool {
 	p, all := &a.promises, map[string]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -38,7 +38,7 @@ func (a *Agent) promised() map[string]bool {
 	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 		all[component] = true
 		for _, node := range nodes {
-			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[promise{component, node}]
+			all[component] = all[component] && a.host.boottime()+reconcile.LeaseTerm < p.held[promiseKey{component, node}]
 		}
 		if system, _, _ := state.SplitCustodyKey(component); state.IsMirror(component) && a.mirrorNeedsNoLease(system) {
 			all[component] = true
@@ -47,28 +47,29 @@ func (a *Agent) promised() map[string]bool {
 	return all
 }
 
-// mirrorNeedsNoLease risks no write, because a primary that has lost its replica completes none. The lease only bounds stale reads.
+// mirrorNeedsNoLease reports whether a mirror may serve without a lease. That risks no write, because a primary that has lost its replica completes
+// none. The lease only limits stale reads.
 func (a *Agent) mirrorNeedsNoLease(system string) bool {
-	return a.Replication.Paired(system) || time.Since(a.lease.began) < settlingTime && a.Replication.Mounted(system)
+	return a.Replication.Paired(system) || time.Since(a.lease.began) < mirrorStartupGrace && a.Replication.Mounted(system)
 }
 
-// askPromises works until ctx ends.
-func (a *Agent) askPromises(ctx context.Context) {
+// requestReplicaPromises keeps asking this node's replicas for promises whenever the node's lease is overdue, until ctx ends.
+func (a *Agent) requestReplicaPromises(ctx context.Context) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for ; ctx.Err() == nil; wait.For(ctx, promiseEvery) {
+	for ; ctx.Err() == nil; wait.For(ctx, promiseInterval) {
 		if until, _ := a.lease.deadlines(); until-a.host.boottime() > reconcile.LeaseTTL-reconcile.LeaseEvery-leasePause {
 			continue
 		}
 		for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 			for _, node := range nodes {
-				asking.Go(func() { a.askPromise(ctx, promise{component, node}) })
+				asking.Go(func() { a.requestReplicaPromise(ctx, promiseKey{component, node}) })
 			}
 		}
 	}
 }
 
-func (a *Agent) askPromise(ctx context.Context, of promise) {
+func (a *Agent) requestReplicaPromise(ctx context.Context, of promiseKey) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
 	until := a.host.boottime() + reconcile.LeaseTTL
@@ -83,10 +84,10 @@ func (a *Agent) askPromise(ctx context.Context, of promise) {
 	a.wake()
 }
 
-// Promise tells the node of a primary that this node's replica will not take its place for the time of a lease.
+// Promise assures a primary's node that this node's replica will not be promoted for the duration of one lease.
 func (a *Agent) Promise(component, primary string) error {
 	p := &a.promises
-	p.mu.Lock() // before State is read, so that no promise follows awaitPromise
+	p.mu.Lock() // lock before reading State, so that no promise is given after awaitPromiseExpiry has looked
 	defer p.mu.Unlock()
 	if why := reconcile.CanPromise(a.cfg.Replica.State(), component, primary); why != "" {
 		return errors.New(why)
@@ -95,8 +96,8 @@ func (a *Agent) Promise(component, primary string) error {
 	return nil
 }
 
-// awaitPromise waits out this node's last promise. The previous agent may have given one until this one began.
-func (a *Agent) awaitPromise(ctx context.Context, s *state.State, r state.Instance) error {
+// awaitPromiseExpiry waits until this node's last promise not to be promoted has expired. The previous agent may have given one just before it ended.
+func (a *Agent) awaitPromiseExpiry(ctx context.Context, s *state.State, r state.Instance) error {
 	if !reconcile.AwaitsPromise(s, r.InstanceSpec) {
 		return nil
 	}

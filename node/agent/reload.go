@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// reload gives an active instance its new settings, and reports how that went. One whose process is gone is started with them: they
-// may be what it needs to run again.
+// reload gives an active instance its new settings, and reports the result. If its process is gone, it is started with the new settings, which may be
+// what it needs to run again.
 func (a *Agent) reload(ctx context.Context, s *state.State, r state.Instance) {
 	hooks := []hook{{"read secrets", a.instances.readSecrets}}
 	if !a.own.process(r.Key).Running {
@@ -20,7 +20,7 @@ func (a *Agent) reload(ctx context.Context, s *state.State, r state.Instance) {
 	case err == nil:
 		a.cfg.emit("reloaded", r.InstanceSpec, "the service now uses the settings of generation %d", report.Generation)
 	case ctx.Err() != nil || !a.mayRun(r):
-		return // no fault of the settings
+		return // the settings are not at fault
 	default:
 		report.Reason = a.instances.withoutSecrets(s, r.InstanceSpec, err.Error())
 		a.cfg.emit("reload-failed", r.InstanceSpec, "%s", report.Reason)

@@ -13,39 +13,39 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
-// A restore keeps the data that it replaces, and must not need them to be sound. Damaged files become a stray
-// snapshot. A damaged database stays on its server, under another name.
+// A restore keeps the data that it replaces, even if that data is damaged. Damaged files become a stray snapshot. A damaged database stays on its
+// server, under another name.
 
-func (c Config) oldData() olddata.Saver {
+func (c Config) oldDataSaver() olddata.Saver {
 	return olddata.Saver{Store: c.States, Node: c.Name, Emit: c.emit}
 }
 
-// saveStopped is olddata.Saver.Save for the data of an instance that has stopped.
+// saveStopped snapshots the possibly damaged data of a stopped instance, with olddata.Saver.Save.
 func (i *instances) saveStopped(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
-	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	t, err := i.targetOf(s, r)
 	if err != nil {
 		return data.Dumped{}, err
 	}
 	defer i.oneOffs.exclude(r.System, r.Service)()
-	return i.cfg.oldData().Save(ctx, s, t, olddata.Awaited)
+	return i.cfg.oldDataSaver().Save(ctx, s, t, olddata.Awaited)
 }
 
-// salvager returns the module of r if it keeps damaged states, and r as the module knows it.
+// salvager returns r's module if that can set damaged data aside, and r in the form that the module takes.
 func (i *instances) salvager(s *state.State, r state.Instance) (activate.Salvager, activate.Instance, bool) {
-	t, err := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
+	t, err := i.targetOf(s, r)
 	m, ok := t.Module.(activate.Salvager)
 	return m, t.Instance, ok && err == nil
 }
 
-// dumpReplaced is saveStopped for a state that snapshot by is about to replace. A damaged database gives no snapshot,
-// only Damage. noReturn says that no snapshot leads back to the present state if by cannot be loaded.
+// dumpReplaced is saveStopped for data that the snapshot by is about to replace. For a damaged database it returns only Damage, and no snapshot.
+// noReturn says that no snapshot can bring the present data back if loading by fails.
 func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.Instance, by state.Snapshot, requested bool) (d data.Dumped, noReturn bool, err error) {
 	d, err = i.saveStopped(ctx, s, r)
 	m, in, ok := i.salvager(s, r)
 	if !ok {
 		return d, false, err
 	}
-	if olddata.IsDamage(err) { // or the server was away: Distrust waits for it
+	if olddata.IsDamage(err) { // the server may only have been down, and Distrust waits for it
 		if down := m.Distrust(ctx, in, false); down != nil {
 			return d, false, errors.Join(err, down)
 		}
@@ -58,23 +58,23 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		i.cfg.emit(api.EventSetAside, r.InstanceSpec, "the current data cannot be dumped, so it stays on the database server until you run isonomia gc --strays: %v", err)
 		return data.Dumped{Damage: err.Error()}, true, nil
 	}
-	// Facts show neither a damaged index nor the body of a function.
+	// Equal facts (fingerprints) do not prove equal data: they show neither a damaged index nor the body of a function.
 	if err == nil && (requested || d.Snapshot.ID != by.ID) && i.cfg.States.SameFacts(ctx, i.stage(r.InstanceSpec), d.Snapshot, by) {
 		return d, true, m.Distrust(ctx, in, false)
 	}
 	return d, false, err
 }
 
-// dumpReturning is dumpReplaced for a deployment that returns to a snapshot. Where a rollback could not bring the
-// present state back, the snapshot is loaded at once: a failure then leaves the state, and its custody, as they are.
-func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Instance, wanted string) (data.Dumped, error) {
+// dumpBeforeRevert is dumpReplaced for a deployment that returns to an earlier snapshot. If a rollback could not bring the present data back, the
+// snapshot is loaded at once, so that a failure leaves the data and its ownership (custody) unchanged.
+func (a *Agent) dumpBeforeRevert(ctx context.Context, s *state.State, r state.Instance, wanted string) (data.Dumped, error) {
 	by, _ := s.SnapshotByID(r.CustodyKey(), wanted)
 	g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
 	d, noReturn, err := a.instances.dumpReplaced(ctx, s, r, by, g.Kind != state.KindAuto)
 	if err != nil || !noReturn || state.MustMove(s, r.InstanceSpec) {
 		return d, err
 	}
-	if d.Snapshot.ID != "" && d.Snapshot.ID != by.ID { // it must be in the catalogue before it is replaced
+	if d.Snapshot.ID != "" && d.Snapshot.ID != by.ID { // the present data must be in the catalogue before it is replaced
 		return d, nil
 	}
 	if err = a.cfg.States.Reach(ctx, s, by); err == nil {
@@ -89,7 +89,7 @@ func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Insta
 	return d, nil
 }
 
-// SetAside names the damaged data of a service that restores have kept on this node.
+// SetAside returns the names under which restores have kept a service's damaged data on this node.
 func (a *Agent) SetAside(ctx context.Context, r state.Instance) string {
 	m, in, ok := a.instances.salvager(a.cfg.Replica.State(), r)
 	if !ok {

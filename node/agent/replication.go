@@ -27,7 +27,7 @@ func (a *Agent) newReplication() *replication.Manager {
 			}
 			return a.cfg.ProposeAround(ctx, cmds...)
 		},
-		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
+		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.saveDivergedData,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {
 				a.cfg.Routes.Await(ctx, s)
@@ -42,15 +42,16 @@ func (a *Agent) newReplication() *replication.Manager {
 	})
 }
 
-// member returns this node's data of a server whose type Replicates.
-func (i *instances) member(r state.InstanceSpec) engine.Member {
+// localServer returns this node's copy of a replicated database server.
+func (i *instances) localServer(r state.InstanceSpec) engine.Member {
 	return modulesWith[activate.Replicator](i.modules)[r.Spec.Type].Member(i.dir.stateOf(r))
 }
 
-// sweepServers removes the sockets that a power cut has left, also of servers that will not run here again. No loop may run yet.
-func (a *Agent) sweepServers() {
+// removeStaleServerSockets removes the database sockets that a power cut has left, also of servers that have moved away. Call it before any loop
+// runs.
+func (a *Agent) removeStaleServerSockets() {
 	for typ, module := range modulesWith[activate.Replicator](a.modules) {
-		dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+serverMark+typ)) // only a malformed pattern fails
+		dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+serverDirSeparator+typ)) // only a malformed pattern fails
 		for _, dir := range dirs {
 			if err := module.Member(dir).ClearStale(); err != nil {
 				a.cfg.Log.Info("cannot remove the files that a database server left behind", "dir", dir, "err", err)
@@ -59,7 +60,7 @@ func (a *Agent) sweepServers() {
 	}
 }
 
-// asReplica returns a server's instance as it would be on this node, after the checks of a start.
+// asReplica returns a database server's instance as it would be on this node, after running the checks that precede a start.
 func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Instance) (activate.Instance, error) {
 	r.Node, r.Spec.Host = i.cfg.Node, s.ListenHost(i.cfg.Node)
 	if err := i.checkRights(ctx, s, r); err != nil {
@@ -69,35 +70,37 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 	if err == nil {
 		err = i.fetchPackages(ctx, s, r)
 	}
-	if err == nil && !i.member(r.InstanceSpec).Runs() {
+	if err == nil && !i.localServer(r.InstanceSpec).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}
 	in := i.of(s, r.InstanceSpec, 0)
-	r.Spec.Ports = nil // a standby has a port of its own, and runs on when those of the model change
+	r.Spec.Ports = nil // a standby has its own port, and keeps running when the model's ports change
 	in.Spec.ServicesOnly = s.ServicesOnly(r.InstanceSpec)
 	return in, err
 }
 
 var strayWorths = map[replication.Worth]state.StrayWorth{replication.Unacknowledged: state.WorthSpare, replication.LostCommits: state.WorthLostCommits}
 
-// keepDiverged saves the data that a replica replaces as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
-func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, worth replication.Worth) error {
+// saveDivergedData saves the data that a new replica replaces as a stray snapshot. If that data has only unacknowledged writes, a full catalogue is
+// no error, because it must not cost the server its replica.
+func (a *Agent) saveDivergedData(ctx context.Context, r state.InstanceSpec, worth replication.Worth) error {
 	r.Node = a.cfg.Node
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
 	if err == nil && worth == replication.LostCommits {
-		err = a.Garbage.saveStray(ctx, s, t, strayWorths[worth], reconcile.HadMore)
+		err = a.Garbage.saveStraySnapshot(ctx, s, t, strayWorths[worth], reconcile.HadMore)
 	} else if err == nil {
-		err = a.Garbage.keepStray(ctx, s, t, strayWorths[worth])
+		err = a.Garbage.saveStrayIfNeeded(ctx, s, t, strayWorths[worth])
 	}
-	if worth == replication.Unacknowledged && isStrayLimit(err) {
+	if worth == replication.Unacknowledged && isSnapshotLimitError(err) {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data is not kept: %v", err)
 		return nil
 	}
 	return err
 }
 
-// asPrimary runs work on the data of an instance. If that is a server, the loop of its replica is kept away meanwhile.
+// asPrimary runs work on an instance's data. For a replicated server, it keeps the local replica's loop away meanwhile, and fails if this node has
+// become a replica.
 func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
 	if !r.Replicates {
 		return work()
@@ -110,7 +113,7 @@ func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
 	return work()
 }
 
-// startPrimary starts a server, unless a replica has better data.
+// startPrimary starts a database server, unless one of its replicas has newer data.
 func (i *instances) startPrimary(ctx context.Context, r state.InstanceSpec, in activate.Instance, start func() error) error {
 	return i.asPrimary(r, func() error {
 		if r.Replicates {
@@ -122,7 +125,7 @@ func (i *instances) startPrimary(ctx context.Context, r state.InstanceSpec, in a
 	})
 }
 
-// stopStandby ends the standby on data that are about to be saved or replaced.
+// stopStandby stops the standby server that runs on data that is about to be saved or replaced.
 func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error {
 	if !r.Replicates || r.IsMirror() {
 		return nil
@@ -130,15 +133,15 @@ func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error
 	return i.asPrimary(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })
 }
 
-// awaitReplica is the warm copy of a server that moves here.
+// awaitReplica waits until the local replica is in sync. For a database server that moves here, that takes the place of a warm copy.
 func (a *Agent) awaitReplica(ctx context.Context, r state.Instance) error {
 	if err := a.Replication.AwaitSync(ctx, r.CustodyKey()); err != nil {
-		return stays{err} // the replica has had its tries
+		return stays{err} // the replica has already retried, so the failure is final
 	}
 	return nil
 }
 
-// switchOver hands the data of a stopped server to a replica. It reports false if they need a final snapshot instead.
+// switchOver hands the data of a stopped database server to a replica. It returns false if the data needs a final snapshot instead.
 func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance) bool {
 	in := a.instances.of(s, r.InstanceSpec, r.Claim)
 	to, replaced := a.Replication.Successor(ctx, r, in)
@@ -151,8 +154,8 @@ func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance
 	return true
 }
 
-// replicaIn reports whether a target's data are known to be a replica's, and whether they may have commits of their own.
-func replicaIn(s *state.State, t data.Target) (is, newest bool) {
+// isReplicaData reports whether a target's data is known to belong to a replica, and whether it may have commits that no other copy has.
+func isReplicaData(s *state.State, t data.Target) (is, newest bool) {
 	module, replicates := t.Module.(activate.Replicator)
 	if !replicates {
 		return false, false

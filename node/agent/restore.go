@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -13,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// Restore replaces the state of an active or sleeping instance with a snapshot. It first saves the current state, and goes back to that if
-// loading fails, or if the instance does not start.
+// Restore replaces the data of an active or sleeping instance with a snapshot. It first saves the current data, and returns to that if loading fails
+// or the instance does not start.
 func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
@@ -41,7 +42,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	began := time.Now()
 	var safety state.Snapshot
 	out.Pause, err = a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
-		safety, out.Now, err = a.replaceState(ctx, s, r, snap)
+		safety, out.Now, err = a.replaceData(ctx, s, r, snap)
 		return err
 	})
 	out.Safety = safety.Generation
@@ -50,7 +51,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		return out, a.undoRestore(ctx, s, r, safety, err)
 	}
 	if err == nil {
-		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
+		a.own.forgetFailure(r.Key) // earlier failures concerned the replaced data
 		out.Omitted = a.Omitted(r, began)
 		was := "the service had no data before"
 		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
@@ -64,9 +65,9 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	return out, err
 }
 
-// prepareLoad does what it can of a restore before anything stops. The error is disk.IsFull if there is no room.
+// prepareLoad does as much of a restore as is possible before the service stops. If disk space is lacking, the error satisfies disk.IsFull.
 func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) error {
-	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil || a.instances.isOutOfReach(r) {
+	if err := a.instances.roomOnServer(ctx, s, r, snap.Size); err != nil || a.instances.isMirrorUnavailable(r) {
 		return err
 	}
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
@@ -75,18 +76,18 @@ func (a *Agent) prepareLoad(ctx context.Context, s *state.State, r state.Instanc
 	}
 	inPlace, err := a.cfg.States.PrepareLoad(ctx, t, snap)
 	if running, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok && inPlace && err == nil {
-		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // it shortens the pause; other faults come again
+		if _, err := a.instances.dump(ctx, s, running, data.Running); disk.IsFull(err) { // this warm copy only shortens the pause; other errors recur in the real dump
 			return fmt.Errorf("the current data cannot be saved: %w", err)
 		}
 	}
 	return err
 }
 
-// undoRestore brings back the data of before a restore, and adds the outcome to its cause. No client has reached the restored ones.
+// undoRestore brings back the data from before a restore, and adds the outcome to the error cause. No client has used the restored data yet.
 func (a *Agent) undoRestore(ctx context.Context, s *state.State, r state.Instance, safety state.Snapshot, cause error) error {
 	var now uint64
 	_, err := a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
-		_, now, err = a.replaceState(ctx, s, r, safety)
+		_, now, err = a.replaceData(ctx, s, r, safety)
 		return err
 	})
 	if now == 0 {
@@ -96,8 +97,8 @@ func (a *Agent) undoRestore(ctx context.Context, s *state.State, r state.Instanc
 	return errors.Join(fmt.Errorf("%s does not start on the restored data, so its previous data was put back: %w", r.Service, cause), err)
 }
 
-// replaceState loads snap. It returns the snapshot of the previous state, and the generation of the new one.
-func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (before state.Snapshot, now uint64, err error) {
+// replaceData saves the present data and loads snap. It returns the snapshot of the previous data, and the snapshot number of the new data.
+func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (before state.Snapshot, now uint64, err error) {
 	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
 	if err == nil && d.Snapshot.ID != "" {
 		d.Snapshot.Why, d.Snapshot.Incidental = "before a restore"+d.Damage, true
@@ -112,18 +113,46 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	}
 	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
 		err = fmt.Errorf("restore snapshot %d of %s: %w", snap.Generation, r.Service, err)
-		if l.Replaced && stage.InPlace() && before.ID == "" { // there is only the way forward
+		if l.Replaced && stage.InPlace() && before.ID == "" { // there is no snapshot to return to, so this restore must be finished
 			return before, 0, err
 		} else if l.Replaced {
-			return before, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // which is finished before the instance starts
+			return before, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // this restore of the previous data is finished before the instance starts
 		}
-		return before, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
+		return before, 0, errors.Join(err, stage.EndRestore()) // the previous data is intact
 	}
-	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
+	snap.Checked = time.Now().UTC() // the load has verified the snapshot, even if it was imported
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
-	snap.Remote = a.cfg.Replica.State().Snapshots.At(snap.Key()).Remote // it may have been evicted since
+	snap.Remote = a.cfg.Replica.State().Snapshots.At(snap.Key()).Remote // the snapshot may have been evicted to a remote meanwhile
 	snap.Optional = false
 	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before, after.Generation, errors.Join(err, stage.EndRestore())
+}
+
+// omissions lists what a restore had to leave out; see activate.Payload.Omit.
+type omissions []string
+
+func (o *omissions) add(what string) { *o = append(*o, what) }
+
+func (o *omissions) String() string { return strings.Join(*o, "; ") }
+
+type incompleteLoad struct {
+	at      time.Time
+	omitted string
+}
+
+func (i *instances) recordOmissions(r state.Instance, omitted omissions) {
+	if len(omitted) > 0 {
+		i.incomplete.Store(r.CustodyKey(), incompleteLoad{time.Now(), omitted.String()})
+		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "the service's data was restored without %.2000s", &omitted)
+	}
+}
+
+// Omitted describes what the last restore of a service's data on this node left out, if that restore ended after since.
+func (a *Agent) Omitted(r state.Instance, since time.Time) string {
+	last, _ := a.instances.incomplete.Load(r.CustodyKey())
+	if l, ok := last.(incompleteLoad); ok && l.at.After(since) {
+		return l.omitted
+	}
+	return ""
 }

@@ -149,7 +149,7 @@ func (i *instances) parkFormer(ctx context.Context, s *state.State, r state.Inst
 	if r.Spec.UID == 0 || !slices.ContainsFunc(systems, func(e os.DirEntry) bool { return e.Name() != r.System }) {
 		return nil
 	}
-	owned, err := i.owners.Join(ctx, i.ownersOfStates)
+	owned, err := i.owners.Join(ctx, i.dataDirsByOwner)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func statesByOwner(dir paths) map[int][]stateName {
 	for _, system := range systems {
 		services, _ := os.ReadDir(dir.state(system.Name(), ""))
 		for _, service := range services {
-			for _, name := range dir.ownedIn(system.Name(), service.Name()) {
+			for _, name := range dir.userOwnedPaths(system.Name(), service.Name()) {
 				if o, _ := statedir.OwnerAt(dir.state(system.Name(), name)); o != nil {
 					owned[o.UID] = append(owned[o.UID], stateName{system.Name(), name})
 				}

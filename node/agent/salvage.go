@@ -15,17 +15,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/olddata"
 )
 
-// retrySalvage is the longest pause after an old copy could not be saved.
-const retrySalvage = time.Hour
+const maxOldCopyRetryPause = time.Hour
 
-// saveOldCopies saves the files that take-overs have left here, as soon as this node is back.
+// saveOldCopies saves the data that remains here after other nodes took its services over, as soon as this node is back.
 func (a *Agent) saveOldCopies(ctx context.Context) {
-	saved := map[string]uint64{} // by component, the epoch of its custody then: nothing in State ends the turn of lost data
+	saved := map[string]uint64{} // the custody epoch at which each copy was saved; State does not record that for data that was declared lost
 	for pause := keepEvery; ctx.Err() == nil; {
 		wait.For(ctx, pause)
 		s := a.cfg.Replica.State()
 		failed := false
-		for _, component := range withLosses(s) {
+		for _, component := range componentsWithLostData(s) {
 			epoch := s.Custody.At(component).Epoch
 			isDone := s.IsLost(component) && saved[component] == epoch
 			system, service, _ := state.SplitCustodyKey(component)
@@ -40,14 +39,14 @@ func (a *Agent) saveOldCopies(ctx context.Context) {
 				a.cfg.emit("state-failed", state.InstanceSpec{System: system, Service: service}, "%v", a.oldCopyError(err))
 			}
 		}
-		pause = min(2*pause, retrySalvage)
+		pause = min(2*pause, maxOldCopyRetryPause)
 		if !failed {
 			pause = keepEvery
 		}
 	}
 }
 
-func withLosses(s *state.State) []string {
+func componentsWithLostData(s *state.State) []string {
 	components := map[string]bool{}
 	for _, loss := range s.Losses.Refs("") {
 		components[loss.Component] = true
@@ -69,10 +68,10 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 		return err
 	}
 	system, _, _ := state.SplitCustodyKey(component)
-	if err := a.instances.markMirrored(s, system); err != nil {
+	if err := a.instances.markMirroredData(s, system); err != nil {
 		return err
 	}
-	copies, err := g.marked(ctx)
+	copies, err := g.listKnownData(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,28 +79,28 @@ func (a *Agent) saveOldCopy(ctx context.Context, component string) error {
 	if len(copies) == 0 {
 		return g.settleLoss(ctx, s, component, "")
 	}
-	wasInUse := func(t data.Target) bool { return !t.Stage.Receipt().Continued } // of two, the other has moved onto the mirror or off it
+	wasInUse := func(t data.Target) bool { return !t.Stage.Receipt().Continued } // if there are two copies, the other one was left by a move onto or off the mirror
 	t := copies[max(slices.IndexFunc(copies, wasInUse), 0)]
-	t.Instance.Managed = true                              // a mark lacks it
-	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it is not stopped
+	t.Instance.Managed = true                              // the module's record lacks this field
+	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module still counts it as running
 		return err
 	}
-	d, err := a.cfg.oldData().Save(ctx, s, t, olddata.InBackground)
+	d, err := a.cfg.oldDataSaver().Save(ctx, s, t, olddata.InBackground)
 	if err == nil && d.Snapshot.ID == "" {
 		return g.settleLoss(ctx, s, component, "")
 	}
 	if err != nil {
 		return err
 	}
-	if err := g.addStray(ctx, s, t, d, "the copy that was left on "+a.cfg.Name); err != nil {
+	if err := g.addStraySnapshot(ctx, s, t, d, "the copy that was left on "+a.cfg.Name); err != nil {
 		return err
 	}
 	a.putReceipt(state.Instance{InstanceSpec: t.Spec}, reconcile.StrayReceipt(t.Spec, d.Snapshot.ID))
 	return nil
 }
 
-// marked returns the states that this node's modules know, whether they are in use or not. Those in a carrier go with that.
-func (g *Garbage) marked(ctx context.Context) (all []data.Target, err error) {
+// listKnownData returns all service data that this node's modules know, in use or not. It omits databases that are part of a server's data.
+func (g *Garbage) listKnownData(ctx context.Context) (all []data.Target, err error) {
 	for _, m := range g.instances.modules {
 		module, isStateful := m.Module.(activate.Stateful)
 		if !isStateful {
@@ -119,7 +118,7 @@ func (g *Garbage) marked(ctx context.Context) (all []data.Target, err error) {
 			marks = append(marks, active...)
 		}
 		for _, in := range marks {
-			if r, ok := g.ownerOf(in); ok && !in.Carried && !g.instances.isOutOfReach(r) {
+			if r, ok := g.ownerOf(in); ok && !in.Carried && !g.instances.isMirrorUnavailable(r) {
 				all = append(all, g.instances.targetIn(module, r, in))
 			}
 		}
@@ -127,35 +126,31 @@ func (g *Garbage) marked(ctx context.Context) (all []data.Target, err error) {
 	return all, nil
 }
 
-// Components returns those of a system of which this node has files. The value says that they have no write of their own.
+// Components returns the custody keys of a system's data of which this node has files. A value is true if those files have no writes that exist only
+// here.
 func (g *Garbage) Components(ctx context.Context, system string) (map[string]bool, error) {
 	s := g.cfg.Replica.State()
-	copies, err := g.marked(ctx)
+	copies, err := g.listKnownData(ctx)
 	covered := map[string]bool{}
 	for _, t := range copies {
 		if t.Spec.System == system {
-			isReplica, newest := replicaIn(s, t)
+			isReplica, newest := isReplicaData(s, t)
 			covered[t.Spec.CustodyKey()] = isReplica && !newest || t.Stage.Receipt().Covers(s, t.Spec)
 		}
 	}
 	return covered, err
 }
 
-// settleLoss tells State which snapshot has this node's files, if a take-over has left them here.
+// settleLoss records in State which snapshot has this node's old files, if State is waiting for them after a take-over.
 func (g *Garbage) settleLoss(ctx context.Context, s *state.State, component, snapshot string) error {
 	loss, awaited := s.AwaitedLoss(component, g.cfg.Node)
 	if !awaited {
 		return nil
 	}
-	res, err := g.cfg.Replica.Propose(ctx, state.SettleLoss{Key: loss.Key(), Node: g.cfg.Node, Snapshot: snapshot})
-	if err != nil {
-		return err
-	}
-	awaitIndex(ctx, g.cfg.Replica, res[0].Index)
-	return res[0].Err()
+	return proposeAndAwait(ctx, g.cfg.Replica, state.SettleLoss{Key: loss.Key(), Node: g.cfg.Node, Snapshot: snapshot}, 0)
 }
 
-// Salvage compares a stray snapshot with its base and with the files of r, and brings back the missing ones below paths.
+// Salvage compares a stray snapshot with its base snapshot and with r's current files, and restores the missing files below paths.
 func (a *Agent) Salvage(ctx context.Context, r state.Instance, base, stray state.Snapshot, paths []string) (api.Salvage, error) {
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
@@ -166,11 +161,11 @@ func (a *Agent) Salvage(ctx context.Context, r state.Instance, base, stray state
 	if !hasPlainFiles || len(a.instances.databasesIn(s, r.InstanceSpec)) > 0 {
 		return api.Salvage{Whole: true}, nil
 	}
-	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
+	t, err := a.instances.targetOf(s, r)
 	if err != nil {
 		return api.Salvage{}, err
 	}
-	if base.ID == "" || base.Kind().IsStray() { // a mirror goes on without any snapshot
+	if base.ID == "" || base.Kind().IsStray() { // a failover of a mirror has no base snapshot, so compare with the present files
 		defer a.cfg.States.Hold()()
 		present, err := a.cfg.States.Dump(ctx, s, t, data.Running)
 		if err != nil {

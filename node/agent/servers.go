@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	serverFilesEvery = 5 * time.Second  // between looks at the servers' files
-	askServersEvery  = 10 * time.Minute // while a server's file is unchanged
-	askServerTimeout = 15 * time.Second
+	serverFileCheckInterval = 5 * time.Second  // how often the servers' files are checked for a restart
+	serverVersionInterval   = 10 * time.Minute // how often a server is asked while its file is unchanged
+	serverVersionTimeout    = 15 * time.Second
 )
 
-// ServerVersions tracks the versions of the database servers that deployed models name on this node. They become an
-// attribute of the node, so that no data are sent to a server that cannot load them.
+// ServerVersions tracks the versions of this node's database servers that deployed models use. They become an attribute of the node, so that no data
+// is sent to a server that cannot load it.
 type ServerVersions struct {
 	instances *instances
 	changed   chan struct{} // capacity 1
 	attribute atomic.Pointer[string]
 }
 
-// Attribute returns the value of state.AttrServerVersions; "" until the servers have been asked.
+// Attribute returns the value of state.AttrServerVersions, or "" until the servers have been asked.
 func (v *ServerVersions) Attribute() string {
 	if text := v.attribute.Load(); text != nil {
 		return *text
@@ -39,14 +39,14 @@ func (v *ServerVersions) Attribute() string {
 	return ""
 }
 
-// Changed returns a channel that signals when Attribute has changed, or Collations have.
+// Changed returns a channel that signals when Attribute or the node's Collations have changed.
 func (v *ServerVersions) Changed() <-chan struct{} { return v.changed }
 
-// watchedServer is a server with its last answer, which holds while the server is down.
+// watchedServer is a database server with the version that it last reported. That version stays valid while the server is down.
 type watchedServer struct {
 	plan.Server
 	version string
-	file    os.FileInfo // as it was at the last question
+	file    os.FileInfo // the server's file, as it was when the server was last asked
 	next    time.Time
 	retry   wait.Backoff
 }
@@ -60,7 +60,7 @@ func (v *ServerVersions) watch(ctx context.Context) {
 	var next time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, next, news) {
 		if s := cfg.Replica.State(); s.Systems != systems {
-			systems, servers = s.Systems, v.serversIn(s, servers)
+			systems, servers = s.Systems, v.serversToWatch(s, servers)
 		} else if len(servers) == 0 || time.Now().Before(next) {
 			continue
 		}
@@ -70,19 +70,19 @@ func (v *ServerVersions) watch(ctx context.Context) {
 			versions[name] = server.version
 		}
 		v.publish(plan.FormatServerVersions(versions))
-		if next = time.Now().Add(serverFilesEvery); len(servers) == 0 {
+		if next = time.Now().Add(serverFileCheckInterval); len(servers) == 0 {
 			next = time.Time{}
 		}
 	}
 }
 
-// serversIn returns the servers to watch by name, with what is known of them.
-func (v *ServerVersions) serversIn(s *state.State, known map[string]*watchedServer) map[string]*watchedServer {
+// serversToWatch returns the database servers on this node by name. It keeps the entries in known whose settings are unchanged.
+func (v *ServerVersions) serversToWatch(s *state.State, known map[string]*watchedServer) map[string]*watchedServer {
 	self, servers := v.instances.cfg.Node, map[string]*watchedServer{}
 	for name, server := range plan.ServersOn(s, self) {
 		w := known[name]
 		if w == nil || !maps.Equal(w.Settings, server.Settings) {
-			w = &watchedServer{Server: server, version: server.VersionOn(s.Nodes.At(self)), retry: wait.Backoff{First: time.Second, Most: askServersEvery}}
+			w = &watchedServer{Server: server, version: server.VersionOn(s.Nodes.At(self)), retry: wait.Backoff{First: time.Second, Most: serverVersionInterval}}
 		}
 		servers[name] = w
 	}
@@ -99,7 +99,7 @@ func (v *ServerVersions) publish(text string) {
 	}
 }
 
-// refresh asks a server again if it has been restarted or replaced, or its last answer is old.
+// refresh asks a server for its version again if it has been restarted or replaced, or its last answer is old.
 func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
 	i := v.instances
 	m, ok := i.versioner(w.Type)
@@ -129,7 +129,7 @@ func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
 		w.next = time.Now().Add(w.retry.Next())
 		return
 	}
-	w.version, w.next = version, time.Now().Add(askServersEvery)
+	w.version, w.next = version, time.Now().Add(serverVersionInterval)
 }
 
 func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) {
@@ -139,10 +139,11 @@ func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) 
 	return v, ok
 }
 
-// serverVersion asks an instance's server, if this node allows its settings. It returns "" for a type without a server.
+// serverVersion asks an instance's database server for its version, if this node allows the instance's settings. It returns "" for a type without a
+// server.
 func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (string, error) {
-	if in.Carried { // its settings name the programs of its server, which may not run yet
-		_, _, in.Type = state.SplitCustodyKey(carrierOf(in))
+	if in.Carried { // a hosted database's settings name the programs of its server, which may not run yet
+		_, _, in.Type = state.SplitCustodyKey(carrierKey(in))
 	}
 	m, ok := i.versioner(in.Type)
 	if !ok {
@@ -151,12 +152,12 @@ func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (st
 	if err := cmp.Or(i.checkModule(in), checkAccounts(i.cfg.Allowed, state.Spec{Settings: in.Settings})); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askServerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, serverVersionTimeout)
 	defer cancel()
 	return m.ServerVersion(ctx, in.Settings)
 }
 
-// checkLoad returns why the server of r cannot load data of the server from; nil if it may, or does not answer.
+// checkLoad returns an error if r's database server cannot load a dump from the server version from. It returns nil if the server does not answer.
 func (i *instances) checkLoad(ctx context.Context, s *state.State, r state.Instance, from string) *plan.LoadError {
 	if from == "" {
 		return nil
@@ -168,9 +169,9 @@ func (i *instances) checkLoad(ctx context.Context, s *state.State, r state.Insta
 	return &plan.LoadError{Service: r.Service, Node: i.cfg.Name, From: from, To: to}
 }
 
-// checkArrival refuses an instance whose server cannot load the data that it will get. The plan did not know the version
-// if its model was the first to name the server.
-func (i *instances) checkArrival(ctx context.Context, s *state.State, r state.Instance) error {
+// checkServerCanLoad refuses an instance whose database server cannot load the data that it will get. The plan could not check that if its model was
+// the first to name the server.
+func (i *instances) checkServerCanLoad(ctx context.Context, s *state.State, r state.Instance) error {
 	if _, ok := i.versioner(r.Spec.Type); !ok || !r.Managed {
 		return nil
 	}

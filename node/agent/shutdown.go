@@ -13,34 +13,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// A machine that shuts down may stay away for longer than take_over. So it passes on what is new first.
+// A machine that shuts down may stay away for longer than take_over allows. So it first passes snapshots of its newest data to other nodes.
 
 const (
-	whyShutdown       = "before its node shut down"
-	retryLastSnapshot = 200 * time.Millisecond
+	reasonShutdown         = "before its node shut down"
+	lastSnapshotRetryPause = 200 * time.Millisecond
 )
 
-// Handover saves the states of a node that shuts down.
+// Handover saves the services' data on a node that shuts down.
 type Handover struct {
 	agent *Agent
 
-	mu    sync.Mutex
-	left  time.Duration     // of its patience
-	saved map[string]string // see state.SavedStates
+	mu       sync.Mutex
+	timeLeft time.Duration     // how much longer the shutdown may be delayed
+	saved    map[string]string // snapshot keys by custody key; see state.SavedStates
 }
 
-// Handover returns one that delays the shutdown by patience at most; nil if no state here needs one.
+// Handover returns a Handover that delays the shutdown by at most patience, or nil if no service's data on this node needs saving.
 func (a *Agent) Handover(patience time.Duration) *Handover {
 	s := a.cfg.Replica.State()
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
 		if plan.SavesAtShutdown(s, r) {
-			return &Handover{agent: a, left: patience, saved: map[string]string{}}
+			return &Handover{agent: a, timeLeft: patience, saved: map[string]string{}}
 		}
 	}
 	return nil
 }
 
-// StopAll is Agent.StopAll, with a snapshot of each state once it has stopped. A database's server still runs then.
+// StopAll is like Agent.StopAll, but snapshots each service's data right after the service stops, while its database server still runs.
 func (h *Handover) StopAll(ctx context.Context) error {
 	err := h.agent.stopAll(ctx, h.save)
 	s := h.agent.cfg.Replica.State()
@@ -56,7 +56,7 @@ func (h *Handover) StopAll(ctx context.Context) error {
 
 func (h *Handover) save(ctx context.Context, stopped []state.Instance) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, h.left)
+	ctx, cancel := context.WithTimeout(ctx, h.timeLeft)
 	defer cancel()
 	s := h.agent.cfg.Replica.State()
 	begun := maps.Clone(h.saved)
@@ -68,11 +68,11 @@ func (h *Handover) save(ctx context.Context, stopped []state.Instance) {
 		}
 	}
 	saves.Wait()
-	h.left -= time.Since(began)
+	h.timeLeft -= time.Since(began)
 }
 
 func (h *Handover) saveOne(ctx context.Context, s *state.State, r state.Instance) {
-	snap, err := h.agent.lastSnapshot(ctx, s, r)
+	snap, err := h.agent.takeShutdownSnapshot(ctx, s, r)
 	if err != nil {
 		h.agent.cfg.Log.Warn("cannot take a snapshot before the shutdown", "service", r.Service, "err", err)
 		return
@@ -82,7 +82,7 @@ func (h *Handover) saveOne(ctx context.Context, s *state.State, r state.Instance
 	h.saved[r.CustodyKey()] = snap.Key()
 }
 
-func (a *Agent) lastSnapshot(ctx context.Context, s *state.State, r state.Instance) (state.Snapshot, error) {
+func (a *Agent) takeShutdownSnapshot(ctx context.Context, s *state.State, r state.Instance) (state.Snapshot, error) {
 	if err := a.instances.finishRestore(ctx, s, r); err != nil { // half-restored files must not become the newest snapshot
 		return state.Snapshot{}, err
 	}
@@ -90,28 +90,28 @@ func (a *Agent) lastSnapshot(ctx context.Context, s *state.State, r state.Instan
 	if err != nil {
 		return state.Snapshot{}, err
 	}
-	d.Snapshot.Why = whyShutdown
+	d.Snapshot.Why = reasonShutdown
 	d.Snapshot.Incidental = true
-	d.Snapshot.Bystander = true // a reboot must not change what a restore without a number means
+	d.Snapshot.Bystander = true // a reboot must not change which snapshot "isonomia restore" picks by default
 	var snap state.Snapshot
-	wait.Retry(ctx, time.Minute, retryLastSnapshot, func() bool { // this node may just be handing over the lead
+	wait.Retry(ctx, time.Minute, lastSnapshotRetryPause, func() bool { // this node may just be handing over the raft leadership
 		snap, _, err = a.Catalogue.Add(ctx, d.Snapshot, false)
 		return err == nil || errors.As(err, new(*state.ResultError))
 	})
 	return snap, err
 }
 
-// Await waits until the snapshots are elsewhere too, and returns state.SwitchOff.Saved.
+// Await waits until other nodes or remotes have the snapshots too, and returns the value for state.SwitchOff.Saved.
 func (h *Handover) Await(ctx context.Context) *state.SavedStates {
-	ctx, cancel := context.WithTimeout(ctx, h.left)
+	ctx, cancel := context.WithTimeout(ctx, h.timeLeft)
 	defer cancel()
 	cfg := h.agent.cfg
 	changed, stop := cfg.Replica.Watch()
 	defer stop()
-	for len(h.unsent()) > 0 && ctx.Err() == nil {
+	for len(h.servicesNotYetCopied()) > 0 && ctx.Err() == nil {
 		wait.Until(ctx, time.Time{}, changed)
 	}
-	if unsent := h.unsent(); len(unsent) > 0 {
+	if unsent := h.servicesNotYetCopied(); len(unsent) > 0 {
 		cfg.Log.Warn("the final snapshots were not copied elsewhere, so the latest writes exist only on this node", "services", unsent)
 	}
 	if cfg.Replica.State().Version < state.CopiesVersion {
@@ -120,7 +120,7 @@ func (h *Handover) Await(ctx context.Context) *state.SavedStates {
 	return &state.SavedStates{Snapshots: h.saved}
 }
 
-func (h *Handover) unsent() (services []string) {
+func (h *Handover) servicesNotYetCopied() (services []string) {
 	s := h.agent.cfg.Replica.State()
 	for component, key := range h.saved {
 		for _, x := range s.Copies(component).LostWithout(state.On(h.agent.cfg.Node)) {

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/snapgroup"
 )
 
 // Requested snapshots and restores run on the node that has custody of the state. Meanwhile the agent loop leaves the instance alone. If
@@ -69,34 +70,41 @@ type Taken struct {
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes. It waits for a scheduled snapshot that is under way, since the caller cannot know of that.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (taken Taken, err error) {
-	if plan.IsArchiving(r) {
-		return a.snapshotArchive(ctx, r, why)
-	}
-	s := a.cfg.Replica.State()
-	return a.cutOne(ctx, s, rpc.CutRequest{System: r.System, Service: r.Service, Parts: plan.AskedCut(s, r, nil, time.Now()), Why: why})
+	got, err := a.groups.TakeOne(ctx, r, why)
+	return Taken(got), err
 }
 
-// TakeTogether is TakeSnapshot for the parts of a cut, on whichever nodes they are. It returns the snapshots of the
-// wanted ones, in order. If a store fails, the others get theirs all the same.
+// TakeTogether is TakeSnapshot for a snapshot group, whose parts may be on several nodes. It returns the snapshots of the
+// wanted parts, in order. If one part fails, the others still get their snapshots.
 func (a *Agent) TakeTogether(ctx context.Context, s *state.State, parts []plan.CutPart, why string) (taken []Taken, err error) {
-	r := s.Instances.At(parts[0].Key)
-	q := rpc.CutRequest{System: r.System, Service: r.Service, Parts: parts, Why: why, ForAll: true}
-	outcomes := a.leadCut(ctx, s, q)
-	for _, part := range q.Parts {
-		switch got := outcomes[part.Key]; {
-		case !part.Wanted:
-		case got.err != nil:
-			err = errors.Join(err, got.err)
-		default:
-			taken = append(taken, got.Taken)
-		}
+	all, err := a.groups.TakeTogether(ctx, s, parts, why)
+	for _, got := range all {
+		taken = append(taken, Taken(got))
 	}
 	return taken, err
 }
 
-func (a *Agent) snapshotArchive(ctx context.Context, r state.Instance, why string) (Taken, error) {
-	snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
-	return Taken{Snapshot: snap, New: true}, err
+// HandleCut takes part in a snapshot group that another node leads. q.Lead must be the node that sent the request.
+func (a *Agent) HandleCut(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
+	return a.groups.HandleCut(ctx, q)
+}
+
+// HandleMeet serves a node that has reached a step of a snapshot group that this node leads.
+func (a *Agent) HandleMeet(ctx context.Context, q rpc.MeetRequest) (state.Cut, error) {
+	return a.groups.HandleMeet(ctx, q)
+}
+
+func (a *Agent) newSnapshotGroups() *snapgroup.Manager {
+	c, i := a.cfg, a.instances
+	return snapgroup.New(snapgroup.Config{
+		Node: c.Node, Name: c.Name, Dir: c.Dir, Cluster: c.Replica, Peers: c.Peers, States: c.States, Archives: a.archives, Log: c.Log,
+		Emit: c.emit, Record: a.Catalogue.Add, EvictPackages: c.EvictPackages,
+		Instances: snapgroup.Instances{
+			EachManaged: a.eachManaged, Hold: a.hold, Changing: a.changing, IsChanging: func(err error) bool { return errors.As(err, new(ChangingError)) },
+			Writers: a.FrozenForSnapshot, WhileStopped: a.whileStopped, WhileFrozen: a.whileFrozen, ExcludeOneOffs: i.oneOffs.exclude,
+			FlushDatabases: i.flushDatabases, Dump: i.dump, Target: i.targetOf, Process: a.own.process, IsMirrorUnavailable: i.isMirrorUnavailable, MirrorDir: i.dir.mirrored,
+		},
+	})
 }
 
 // FrozenForSnapshot returns the sorted keys of the instances that write the state of r. freezes says that they are only
@@ -151,8 +159,8 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
 	}
-	if slices.ContainsFunc(stores, func(r state.Instance) bool { return a.instances.isOutOfReach(r.InstanceSpec) }) {
-		return 0, errOutOfReach // a program does not freeze while it waits for the disk
+	if slices.ContainsFunc(stores, func(r state.Instance) bool { return a.instances.isMirrorUnavailable(r.InstanceSpec) }) {
+		return 0, errMirrorUnavailable // a program does not freeze while it waits for the disk
 	}
 	var held []string
 	let := context.WithoutCancel(ctx)
@@ -164,7 +172,7 @@ func (a *Agent) whileFrozen(ctx context.Context, stores []state.Instance, writer
 			}
 		}
 	}()
-	for _, start := range a.startsOfWriters(stores, writers) {
+	for _, start := range a.writerProcessIDs(stores, writers) {
 		held = append(held, start)
 		switch err := a.host.keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now

@@ -9,22 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// serverMark stands between service and type in the name of a replicating server's state directory. So a process that had the
-// name before keeps its files for a rollback.
-const serverMark = "@"
+// serverDirSeparator stands between service and type in the name of a replicated server's data directory. So a process that had the same service name
+// before keeps its own files for a rollback.
+const serverDirSeparator = "@"
 
-// splitStateName takes the name of a state directory apart. typ is "" unless it is such a server's.
-func splitStateName(name string) (service, typ string) {
-	if service, typ, _ = strings.Cut(name, serverMark); types.Of(typ).Replicates {
+// splitDataDirName splits the name of a data directory. typ is "" unless the directory belongs to a replicated server.
+func splitDataDirName(name string) (service, typ string) {
+	if service, typ, _ = strings.Cut(name, serverDirSeparator); types.Of(typ).Replicates {
 		return service, typ
 	}
 	return name, ""
 }
 
-// stateOf returns the state directory of an instance.
 func (p paths) stateOf(r state.InstanceSpec) string {
 	if types.Of(r.Spec.Type).Replicates {
-		return p.state(r.System, r.Service+serverMark+r.Spec.Type)
+		return p.state(r.System, r.Service+serverDirSeparator+r.Spec.Type)
 	}
 	if r.OnMirror() {
 		return p.mirrored(r.System, r.Service)
@@ -32,40 +31,49 @@ func (p paths) stateOf(r state.InstanceSpec) string {
 	return p.state(r.System, r.Service)
 }
 
-// mirrored is state for a service on its system's mirror.
+// mirrored returns the data directory of a service on its system's mirror.
 func (p paths) mirrored(system, service string) string {
 	return filepath.Join(string(p), types.MirroredStatePath(system, service))
 }
 
-// damagedMirrors has the former disks of a system's mirror that do not mount.
+// damagedMirrors returns the directory for old disk images of a system's mirror that cannot be mounted.
 func (p paths) damagedMirrors(system string) string {
 	return filepath.Join(string(p), "damaged", system)
 }
 
-// mirroredStages is the directory among a mirror's states that has their stages. So a load is a rename, and an unfinished restore
-// follows the disk to its next node.
-const mirroredStages = ".stage"
+// mirrorStageDir is the directory on a mirror that holds the services' stages (working directories for dumps and loads). So a load is a rename, and
+// an unfinished restore follows the disk to its next node.
+const mirrorStageDir = ".stage"
 
-// server returns the state directory of a server that replicates, by the key of its custody.
+// server returns the data directory of the replicated server with the given custody key.
 func (p paths) server(component string) string {
 	system, service, typ := state.SplitCustodyKey(component)
-	return p.state(system, service+serverMark+typ)
+	return p.state(system, service+serverDirSeparator+typ)
 }
 
-// ownedIn returns the parts of a state directory that a service's user may own, named like the directory. That of a server is the agent's.
-func (p paths) ownedIn(system, name string) (parts []string) {
-	if _, typ := splitStateName(name); typ == "" {
+// userOwnedPaths returns the parts of a data directory that a service's user may own, relative to the system's directory. A replicated server's
+// directory belongs to the agent, so only its entries count.
+func (p paths) userOwnedPaths(system, name string) (parts []string) {
+	if _, typ := splitDataDirName(name); typ == "" {
 		return []string{name}
 	}
-	entries, _ := os.ReadDir(p.state(system, name)) // it may have been deleted since
+	entries, _ := os.ReadDir(p.state(system, name)) // the directory may have been deleted meanwhile
 	for _, e := range entries {
 		parts = append(parts, filepath.Join(name, e.Name()))
 	}
 	return parts
 }
 
-// ServiceOfState returns the service whose state directory has a name.
+// ServiceOfState returns the service to which the data directory with this name belongs.
 func ServiceOfState(name string) string {
-	service, _ := splitStateName(name)
+	service, _ := splitDataDirName(name)
 	return service
+}
+
+// HasFiles reports whether a service's data directory on this node contains files. If so, a new instance does not run beside the old one.
+func (a *Agent) HasFiles(r state.InstanceSpec) bool { return a.instances.hasFiles(r) }
+
+func (i *instances) hasFiles(r state.InstanceSpec) bool {
+	entries, err := os.ReadDir(i.dir.state(r.System, r.Service))
+	return err == nil && len(entries) > 0
 }

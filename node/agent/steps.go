@@ -24,7 +24,7 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	r := s.Instances.At(st.Instance)
 	r.Claim = cmp.Or(claim, r.Claim)
 	a.awaitRoutes(ctx, s, st, claim)
-	if !a.mark(ctx, s, st, r) {
+	if !a.markPermits(ctx, s, st, r) {
 		return
 	}
 	switch st.Kind {
@@ -45,7 +45,7 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	case reconcile.StepReload:
 		a.reload(ctx, s, r)
 	case reconcile.StepProve:
-		a.prove(ctx, s, r)
+		a.finishTrial(ctx, s, r)
 	case reconcile.StepRestart:
 		if a.isOffline() {
 			a.endUnwell(ctx, s, r, st.Reason)
@@ -147,10 +147,10 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 			f.Since = time.Now()
 		}
 	}
-	if h := a.instances.healthOf(&r.InstanceSpec); h != nil && h.Retries > 0 && r.Phase == state.Starting && errors.As(err, new(*activate.NotReadyError)) {
+	if h := a.instances.healthCheckOf(&r.InstanceSpec); h != nil && h.Retries > 0 && r.Phase == state.Starting && errors.As(err, new(*activate.NotReadyError)) {
 		f.Attempts = reconcile.StartAttempts // the check has had its retries
 	}
-	if errors.As(err, &worse{}) {
+	if errors.As(err, &regressionError{}) {
 		f.Attempts = reconcile.StartAttempts
 	}
 	if f.Early = errors.As(err, &early{}); f.Early {

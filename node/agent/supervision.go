@@ -15,16 +15,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// maxImageChecks is the size at which imageChecks begins anew.
-const maxImageChecks = 4096
+const maxCachedImageChecks = 4096
 
-// imageChecks caches the HEALTHCHECKs of packages, which never change.
-type imageChecks struct {
+// imageHealthCache caches the HEALTHCHECK of each image package. Packages never change.
+type imageHealthCache struct {
 	mu    sync.Mutex
 	known map[string]state.HealthSpec
 }
 
-func (c *imageChecks) of(packages, tree string) state.HealthSpec {
+func (c *imageHealthCache) get(packages, tree string) state.HealthSpec {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known, ok := c.known[tree]; ok {
@@ -32,9 +31,9 @@ func (c *imageChecks) of(packages, tree string) state.HealthSpec {
 	}
 	all, err := process.ImageConfig(filepath.Join(packages, tree))
 	if err != nil {
-		return state.HealthSpec{} // it is not here yet, or the start reports the error
+		return state.HealthSpec{} // the package has not arrived yet, or else the start reports the error
 	}
-	if c.known == nil || len(c.known) == maxImageChecks {
+	if c.known == nil || len(c.known) == maxCachedImageChecks {
 		c.known = map[string]state.HealthSpec{}
 	}
 	var check state.HealthSpec
@@ -45,21 +44,21 @@ func (c *imageChecks) of(packages, tree string) state.HealthSpec {
 	return check
 }
 
-// healthOf returns the check of an instance, which is the model's or the image's; nil if it has none.
-func (i *instances) healthOf(r *state.InstanceSpec) *state.HealthSpec {
+// healthCheckOf returns an instance's health check, from the model or from the image, or nil if it has none.
+func (i *instances) healthCheckOf(r *state.InstanceSpec) *state.HealthSpec {
 	switch h := r.Spec.Health; {
 	case plan.UsesImageHealth(r):
-		return plan.ImageHealth(r.Spec, i.imageChecks.of(i.cfg.Packages, r.Spec.Package))
+		return plan.ImageHealth(r.Spec, i.imageChecks.get(i.cfg.Packages, r.Spec.Package))
 	case h != nil && !h.Inherits():
 		return h
-	case r.Replicates && !r.IsMirror(): // its module knows how to ask, and how long that may take
+	case r.Replicates && !r.IsMirror(): // the server's module has its own probe and timeout
 		return &state.HealthSpec{Interval: types.HealthInterval}
 	}
 	return nil
 }
 
-// tellExit corrects an observation by the instance's restart policy. f is the last exit that was counted.
-func (ob *Observation) tellExit(r state.Instance, p reconcile.Process, f reconcile.Failure) {
+// applyRestartPolicy adjusts the observation of an exited instance to its restart policy. f is the last exit that was counted.
+func (ob *Observation) applyRestartPolicy(r state.Instance, p reconcile.Process, f reconcile.Failure) {
 	switch {
 	case reconcile.Completed(r.InstanceSpec, p):
 		*ob = Observation{Since: p.Since, Done: true}
@@ -67,12 +66,12 @@ func (ob *Observation) tellExit(r state.Instance, p reconcile.Process, f reconci
 		ob.PID, ob.Next = 0, time.Time{}
 		ob.Trouble = f.Reason + "; its restart policy leaves it stopped until you run isonomia restart " + r.Service
 	case f.Completed:
-		ob.Restarts = 0 // they were no crashes
+		ob.Restarts = 0 // those exits were not crashes
 	}
 }
 
-// Environment returns what the program of an instance was started with. It is nil if no keeper knows: the program is systemd's, or
-// the keeper is of an earlier release.
+// Environment returns the environment with which an instance's program was started. It is nil if systemd runs the program, or the keeper is too old
+// to know.
 func (a *Agent) Environment(ctx context.Context, key string) (*keeper.Environment, error) {
 	return a.instances.environment(ctx, key)
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// The leader decides whether a take-over tries an older copy. Here nodes find out what it needs to know for that.
+// The leader decides whether a take-over falls back to an older snapshot. This file collects the facts that it needs from the nodes.
 
-// blamesCopy reports whether nothing on this node explains why a snapshot did not load: there is room, and the server answers.
-func (i *instances) blamesCopy(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot, failure error) bool {
+// isSnapshotAtFault reports whether a failed load must be due to the snapshot itself, because this node has enough space and the database server
+// answers.
+func (i *instances) isSnapshotAtFault(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot, failure error) bool {
 	if data.Hindered(failure) || errors.As(failure, new(*statedir.InUseError)) || errors.As(failure, new(*dbserver.ForeignError)) {
 		return false
 	}
@@ -22,8 +23,8 @@ func (i *instances) blamesCopy(ctx context.Context, s *state.State, r state.Inst
 	return err == nil && i.roomOnServer(ctx, s, r.InstanceSpec, snap.Size) == nil && i.cfg.States.RoomFor(ctx, i.stage(r.InstanceSpec), snap) == nil
 }
 
-// lacksAwaited reports whether a take-over waits for a snapshot that this node should hold, and has lost.
-func (c Catalogue) lacksAwaited(ctx context.Context, s *state.State) bool {
+// hasLostAwaitedSnapshot reports whether a take-over waits for a snapshot that this node should store, but has lost.
+func (c Catalogue) hasLostAwaitedSnapshot(ctx context.Context, s *state.State) bool {
 	for key := range s.Transit.All() {
 		held := s.Custody.At(key)
 		system, service, _ := state.SplitCustodyKey(key)

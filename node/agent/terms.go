@@ -17,44 +17,43 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// terms keeps the leases of this node's services the same in the log, on the disk and in the keeper.
+// terms keeps the lease durations (terms) of this node's services consistent between the log, the disk and the keeper.
 type terms struct {
 	permits  permits
-	changing atomic.Bool // changeTerms is at work
-	failures int         // of changeTerms, in a row
+	changing atomic.Bool // true while changeTerms runs
+	failures int         // consecutive failures of changeTerms
 
-	mu   sync.Mutex // held while the keeper is told, so that an older table never replaces a newer one
-	boot string     // of the keeper that was told
-	told keeper.Extensions
-	// ahead is the State of a peer that knew more at the start; nil once this node has caught up.
+	mu           sync.Mutex // held while terms are sent to the keeper, so that an older table never replaces a newer one
+	keeperBoot   string     // boot id of the keeper that last got the terms
+	sentToKeeper keeper.Extensions
+	// ahead is a newer State that a peer supplied when this agent started. It is nil once this node has caught up.
 	ahead *state.State
 }
 
-// extensions returns what the keeper must know of the permits. A primary with replicas is for the agent to stop: it cannot
-// acknowledge a commit once it is replaced, so it may outlive the agent.
-func extensions(s *state.State, self string, all reconcile.Permits) keeper.Extensions {
+// leaseExtensions converts the permits into the table of lease extensions for the keeper. Only the agent stops a primary with replicas: it cannot
+// acknowledge a commit once it is replaced, so it may safely outlive the agent.
+func leaseExtensions(s *state.State, self string, all reconcile.Permits) keeper.Extensions {
 	out := make(keeper.Extensions, len(all))
 	for key, p := range all {
 		term, revoked := all.Term(s, self, key)
 		e := keeper.Extension{Revoked: revoked, Unlimited: cmp.Or(term, p.Term) == state.Unlimited || reconcile.OutlivesAgent(s, key)}
 		if !e.Unlimited {
-			e.Stop, e.Kill = reconcile.Extension(cmp.Or(term, p.Term), graceOf(s, key))
+			e.Stop, e.Kill = reconcile.Extension(cmp.Or(term, p.Term), longestGrace(s, key))
 		}
 		out[key] = e
 	}
 	return out
 }
 
-// graceOf returns the longest grace time of a service's instances.
-func graceOf(s *state.State, key string) (grace time.Duration) {
+func longestGrace(s *state.State, key string) (grace time.Duration) {
 	for _, r := range s.ServiceInstances(state.SplitLeaseKey(key)) {
 		grace = max(grace, cmp.Or(r.Spec.Grace, types.Grace))
 	}
 	return cmp.Or(grace, types.Grace)
 }
 
-// extend tells the keeper the present terms, unless it has them.
-func (a *Agent) extend(ctx context.Context) error {
+// sendTermsToKeeper gives the keeper the current lease terms, unless it already has them.
+func (a *Agent) sendTermsToKeeper(ctx context.Context) error {
 	t := &a.terms
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,11 +63,11 @@ func (a *Agent) extend(ctx context.Context) error {
 	} else {
 		t.ahead = nil
 	}
-	all, boot := extensions(s, a.cfg.Node, t.permits.all()), a.host.keeper.Boot()
-	if t.told != nil && t.boot == boot && maps.Equal(all, t.told) {
+	all, boot := leaseExtensions(s, a.cfg.Node, t.permits.all()), a.host.keeper.Boot()
+	if t.sentToKeeper != nil && t.keeperBoot == boot && maps.Equal(all, t.sentToKeeper) {
 		return nil
 	}
-	t.told = nil
+	t.sentToKeeper = nil
 	until, err := a.host.keeper.Extend(ctx, all)
 	if err == nil {
 		err = a.shareLease(ctx, until)
@@ -76,18 +75,19 @@ func (a *Agent) extend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.told, t.boot = all, boot
+	t.sentToKeeper, t.keeperBoot = all, boot
 	return nil
 }
 
-// resumeLease learns the lease of the agent before, if there was one, from the keeper.
+// resumeLease asks the keeper for the lease that the previous agent held, if there was one.
 func (a *Agent) resumeLease(ctx context.Context) {
 	if len(a.terms.permits.all()) > 0 {
-		_ = a.extend(ctx) // each turn of the loop tries again
+		_ = a.sendTermsToKeeper(ctx) // each pass of the agent loop tries again
 	}
 }
 
-// shareLease lets a new agent learn the last granted lease from its keeper, and a new keeper from its agent. The terms count from it.
+// shareLease passes the last granted node lease from the keeper to a new agent, or from the agent to a new keeper. The services' terms count from
+// that lease.
 func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
 	_, latest := a.lease.deadlines()
 	if keepers == 0 && latest > 0 {
@@ -95,21 +95,21 @@ func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
 			return err
 		}
 	}
-	a.gainLease(max(latest, min(keepers, a.host.boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
+	a.gainLease(max(latest, min(keepers, a.host.boottime()+reconcile.LeaseTTL))) // the longer lease of an announced absence is about to be shortened
 	return nil
 }
 
-// RenewKeeper gives the keeper a lease that the cluster has granted. That thaws frozen services, so the keeper first
-// learns which of them were taken over.
+// RenewKeeper gives the keeper a lease that the cluster has granted. That resumes frozen services, so the keeper first learns which of them other
+// nodes have taken over.
 func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
-	if err := a.extend(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
+	if err := a.sendTermsToKeeper(ctx); err != nil && !errors.Is(err, keeper.ErrUnknownOp) {
 		return err
 	}
 	return a.host.keeper.Renew(ctx, l)
 }
 
-// settleTerms begins the changes of leases that State asks for. own must be from a time when none was under way.
-func (a *Agent) settleTerms(ctx context.Context, s *state.State, own reconcile.Own) {
+// startTermChanges starts the changes of lease terms that State asks for. own must have been read while no such change was running.
+func (a *Agent) startTermChanges(ctx context.Context, s *state.State, own reconcile.Own) {
 	cmd, drop := reconcile.LeaseChanges(s, a.cfg.Node, own, a.isSoleVoter())
 	if len(cmd.Items)+len(drop) == 0 {
 		return
@@ -129,22 +129,22 @@ func (a *Agent) settleTerms(ctx context.Context, s *state.State, own reconcile.O
 	})
 }
 
-// changeTerms obeys shorter terms before it logs them, and longer ones after. With a keeper of an earlier release it
-// logs nothing, so that the old rules hold.
+// changeTerms applies shorter lease terms before it logs them, and longer terms afterwards. With a keeper of an earlier release it logs nothing, so
+// that the old rules stay in force.
 func (a *Agent) changeTerms(ctx context.Context, cmd state.HoldLeases, drop []string) error {
 	before := a.terms.permits.all()
 	if slices.ContainsFunc(cmd.Items, func(item state.HeldLease) bool { return item.Term < before[item.Key].Term }) {
-		if err := a.renewLease(ctx); err != nil { // a shorter term counts from the node's lease, which may be long over
+		if err := a.renewLease(ctx); err != nil { // a shorter term counts from the node's lease, which may have expired long ago
 			return err
 		}
 	}
-	if err := a.terms.permits.lower(cmd.Items, drop); err != nil {
+	if err := a.terms.permits.shorten(cmd.Items, drop); err != nil {
 		return err
 	}
-	if err := a.extend(ctx); err != nil || len(cmd.Items) == 0 {
+	if err := a.sendTermsToKeeper(ctx); err != nil || len(cmd.Items) == 0 {
 		return err
 	}
-	proposing, cancel := context.WithTimeout(ctx, commitPatience)
+	proposing, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	res, err := a.cfg.Replica.Propose(proposing, cmd)
 	if err != nil {
@@ -154,20 +154,20 @@ func (a *Agent) changeTerms(ctx context.Context, cmd state.HoldLeases, drop []st
 	if err := res[0].Err(); err != nil {
 		return err
 	}
-	return errors.Join(a.terms.permits.raise(cmd.Items, res[0].Index), a.extend(ctx))
+	return errors.Join(a.terms.permits.grant(cmd.Items, res[0].Index), a.sendTermsToKeeper(ctx))
 }
 
-// commitPatience allows for disks on which each sync takes ten seconds.
-const commitPatience = 2 * time.Minute
+// commitTimeout is long enough for disks on which each sync takes ten seconds.
+const commitTimeout = 2 * time.Minute
 
-// mark writes the marks that a step needs, and reports whether it may go on.
-func (a *Agent) mark(ctx context.Context, s *state.State, st reconcile.Step, r state.Instance) bool {
+// markPermits records a step's claim in the permits on disk (see permits.mark), and reports whether the step may continue.
+func (a *Agent) markPermits(ctx context.Context, s *state.State, st reconcile.Step, r state.Instance) bool {
 	keys := reconcile.Marks(s, st)
 	if len(keys) == 0 {
 		return true
 	}
 	err := a.terms.permits.mark(keys, max(r.Claim, s.Index))
-	if err == nil || st.Kind == reconcile.StepStop { // a stop gives nothing away, and must work on a read-only disk
+	if err == nil || st.Kind == reconcile.StepStop { // a stop hands no data to another node, and must work on a read-only disk
 		return true
 	}
 	a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "recording the ownership of its data on this node's disk", err)

@@ -9,19 +9,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// StoreUnused takes a last snapshot of the data of an undeployed service, and gives custody to that snapshot, so that this node
-// can leave the cluster. It deletes nothing, and does nothing unless state.CanStoreUnused holds.
+// StoreUnused takes a last snapshot of an undeployed service's data, and makes that snapshot the data's owner (custody), so that this node can leave
+// the cluster. It deletes nothing, and does nothing unless state.CanStoreUnused holds.
 func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	defer g.deleting.Lock(component)() // so that no instance starts on the files after the snapshot
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil || s.Custody.At(component).Node != g.cfg.Node || !s.CanStoreUnused(component) {
 		return err
 	}
-	t, err := g.findStopped(ctx, component)
+	t, err := g.findStoppedData(ctx, component)
 	if err != nil {
 		return err
 	}
-	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it may not be stopped
+	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut the module may still count it as running
 		return err
 	}
 	id, err := g.lastSnapshot(ctx, s, t, "before its node left")
@@ -35,8 +35,8 @@ func (g *Garbage) StoreUnused(ctx context.Context, component string) error {
 	return nil
 }
 
-// findStopped returns the data that a module has kept of a component, outside any carrier.
-func (g *Garbage) findStopped(ctx context.Context, component string) (data.Target, error) {
+// findStoppedData returns the stopped data with the given custody key that a module has kept, unless that data is inside a server or mirror.
+func (g *Garbage) findStoppedData(ctx context.Context, component string) (data.Target, error) {
 	var failures error
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(activate.Stateful)

@@ -1,64 +1,62 @@
 package agent
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/internal/image/database"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/inside"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/verify"
 )
 
-// A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
-// one at a time, with all its files in one directory. Plain files need none: reading them from the store shows as much.
+// This file connects the agent to the packages verify and inside, which test whether snapshots and backups can be restored.
 
-// verifyDue verifies snapshots as they become due.
-func (a *Agent) verifyDue(ctx context.Context) {
-	a.withScratch(ctx, func() {}) // deletes what a killed agent left
-	ctx = runner.InBackground(ctx)
-	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
-		if _, due := plan.DueVerification(s, r, time.Now()); !due {
-			return
-		}
-		a.withScratch(ctx, func() {
-			s, err := a.cfg.Replica.Read(ctx) // without a quorum the result could not be recorded
+func init() { inside.Register(newDrillAgent) }
+
+func (a *Agent) newVerifier() *verify.Verifier {
+	c, i := a.cfg, a.instances
+	return verify.New(verify.Config{
+		Node: c.Node, Dir: c.Dir, Allowed: c.Allowed, Cluster: c.Replica, Scratch: i.scratch, Chores: c.Chores, States: c.States, Objects: c.Objects, Keys: c.Keys,
+		Emit: c.emit, Record: a.Catalogue.recordVerification, EachManaged: a.eachManaged, ScratchTarget: i.scratchTarget, Redact: redact,
+		Secrets: func(s *state.State, r state.InstanceSpec) (map[string][]byte, error) { return c.Secrets.Open(s, r) },
+		CheckRights: func(spec state.Spec) error {
+			return cmp.Or(refusal(c.Allowed, rights.Of(spec)), checkAccounts(c.Allowed, spec))
+		},
+		Module: func(typ string) (activate.Module, error) {
+			m, err := i.modules.get(typ)
 			if err != nil {
-				return
+				return nil, err
 			}
-			if snap, due := plan.DueVerification(s, s.Instances.At(r.Key), time.Now()); due {
-				a.verify(ctx, s, r, snap)
+			return m.Module, nil
+		},
+		Databases: func(s *state.State, r state.InstanceSpec) (all []verify.Database) {
+			for _, db := range i.databasesIn(s, r) {
+				all = append(all, verify.Database{Server: db.Server, Spec: db.spec, DataService: db.dataService()})
 			}
-		})
+			return all
+		},
 	})
 }
 
-// VerifyNewest verifies the newest snapshot of each state for which this node is the plan.Verifier.
-func (a *Agent) VerifyNewest(ctx context.Context) (all []api.TestRestore) {
-	for component := range a.cfg.Replica.State().Custody.All() {
-		a.withScratch(ctx, func() {
-			s := a.cfg.Replica.State()
-			snap, ok := s.NewestSnapshot(component, nil)
-			if node, r := plan.Verifier(s, snap); ok && node == a.cfg.Node {
-				all = append(all, api.TestRestore{System: snap.System, Service: snap.Service, Generation: snap.Generation,
-					Unverifiable: unverifiable(r, snap) != nil, Verification: DescribeVerification(s, a.verify(ctx, s, r, snap))})
-			}
-		})
-	}
-	return all
+// Drill runs the restore drill that the leader has ordered, and passes its progress to tell.
+func (a *Agent) Drill(ctx context.Context, o drill.Order, from drill.Sources, tell func(drill.Message)) drill.Report {
+	return a.verifier.Drill(ctx, o, from, tell)
 }
 
-// Prove is VerifyNewest with a line for each snapshot that was restored, and for each that is bad.
+// VerifyNewest verifies the newest snapshot of each service for which this node is the plan.Verifier.
+func (a *Agent) VerifyNewest(ctx context.Context) []api.TestRestore { return a.verifier.Newest(ctx) }
+
+// Prove is like VerifyNewest, but returns one line of text for each snapshot that was restored, and one for each that failed.
 func (a *Agent) Prove(ctx context.Context) (done, failed []string) {
 	var check api.NodeCheck
 	check.AddTestRestores(a.VerifyNewest(ctx))
@@ -67,110 +65,11 @@ func (a *Agent) Prove(ctx context.Context) (done, failed []string) {
 
 // DescribeVerification returns a verification as the API shows it.
 func DescribeVerification(s *state.State, v state.Verification) api.Verification {
-	return api.Verification{Verdict: api.Verdict(v.Verdict), Node: s.NodeName(v.Node), At: v.At, Took: v.Took, Reason: v.Reason}
+	return verify.Describe(s, v)
 }
 
-// withScratch waits for the scratch directory, calls f, and deletes the directory.
-func (a *Agent) withScratch(ctx context.Context, f func()) {
-	select {
-	case a.scratch <- struct{}{}:
-	case <-ctx.Done():
-		return
-	}
-	defer func() { <-a.scratch }()
-	f()
-	if err := a.instances.removeScratch(); err != nil {
-		a.cfg.Log.Warn("cannot delete the temporary instance of a test restore", "err", err)
-	}
-}
-
-func (i *instances) removeScratch() error {
-	keeper.RemoveGroups(i.dir.drilled())
-	return statedir.Remove(i.dir.scratch())
-}
-
-func (i *instances) newScratch() error {
-	if err := i.removeScratch(); err != nil {
-		return err
-	}
-	return os.Mkdir(i.dir.scratch(), 0o700)
-}
-
-// verify restores a snapshot into a scratch instance of r, and records the result.
-func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) state.Verification {
-	began := time.Now()
-	v := state.Verification{Verdict: state.VerdictRunning, Node: a.cfg.Node, At: began.UTC()}
-	// Another node may have other programs than the service's, so its result is only told.
-	counts := r.Node == a.cfg.Node && s.Version >= state.VerificationVersion
-	if counts && snap.Verification.Verdict == "" {
-		a.Catalogue.recordVerification(ctx, snap, v)
-	}
-	var omitted omissions
-	var err error
-	if unverifiable(r, snap) == nil && types.HasPlainFiles(snap.Type) {
-		err = a.cfg.States.CompareAsStream(ctx, s, snap)
-	} else {
-		err = a.instances.testRestore(ctx, s, r, snap, omitted.add)
-	}
-	var unread string
-	if err == nil {
-		unread, err = a.instances.verifyDatabases(ctx, s, r.InstanceSpec, snap)
-	}
-	v.At, v.Took = time.Now().UTC(), time.Since(began)
-	switch {
-	case err == nil && unread != "":
-		v.Verdict, v.Reason = state.VerdictVerified, state.BriefReason("only as files: "+unread)
-		a.cfg.emit("state-failed", r.InstanceSpec, "snapshot %d was verified %s", snap.Generation, v.Reason)
-	case err == nil && len(omitted) > 0:
-		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the test restore omitted %s", &omitted))
-	case err == nil:
-		v.Verdict = state.VerdictVerified
-	case errors.Is(err, activate.ErrUntried):
-		v.Verdict, v.Reason = state.VerdictUntried, briefly(err)
-	default:
-		v.Verdict, v.Reason = state.VerdictBad, briefly(err)
-		a.cfg.emit("snapshot-bad", r.InstanceSpec, "snapshot %d cannot be restored: %v", snap.Generation, err)
-	}
-	if counts && ctx.Err() == nil {
-		a.Catalogue.recordVerification(ctx, snap, v)
-	}
-	return v
-}
-
-func briefly(err error) string { return state.BriefReason(err.Error()) }
-
-// unverifiable returns why no node can verify a snapshot, or nil.
-func unverifiable(r state.Instance, snap state.Snapshot) error {
-	switch {
-	case r.Key == "":
-		return errors.New("the service is not deployed")
-	case !plan.Verifiable(r.Spec.Type):
-		return fmt.Errorf("a service of the type %q cannot be restored for a test without touching its live data", snap.Type)
-	}
-	return nil
-}
-
-func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot, omit func(string)) error {
-	var t data.Target
-	err := unverifiable(r, snap)
-	if err == nil {
-		t, err = i.scratchTarget(ctx, s, r)
-	}
-	if err != nil {
-		return activate.Untried(err)
-	}
-	t.Omit = omit
-	lack := i.cfg.Chores.Run(ctx, health.Consumer{Work: health.VerificationWork, System: r.System, Service: r.Service}, func(ctx context.Context) bool {
-		err = i.cfg.States.TestRestore(ctx, s, t, snap)
-		return err == nil
-	})
-	if lack != nil {
-		return activate.Untried(lack)
-	}
-	return err
-}
-
-// scratchTarget returns a target like r in the scratch directory. It has a module of its own, whose records lie there too.
+// scratchTarget returns a temporary instance like r in the emptied scratch directory. It gets its own module, whose records are in that directory
+// too.
 func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.Instance) (data.Target, error) {
 	dir := i.dir.scratch()
 	in := i.of(s, r.InstanceSpec, 0)
@@ -182,5 +81,38 @@ func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.I
 	if err := i.checkRights(ctx, s, r); err != nil {
 		return data.Target{}, err
 	}
-	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, i.newScratch()
+	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, i.scratch.Reset()
 }
+
+// newDrillAgent creates the agent that works inside a drill's sandbox. Its loops never run.
+func newDrillAgent(n inside.Node) inside.Agent {
+	a := New(Config{Dir: n.Dir, Packages: n.Packages, Node: inside.NodeID, Allowed: n.Allowed, Keeper: n.Keeper, Secrets: n.Secrets, States: n.States,
+		Replica: fixedReplica{state: n.State}, Log: slog.New(slog.DiscardHandler), Emit: func(api.Event) {}})
+	i := a.instances
+	return inside.Agent{
+		Instance: i.of, Logins: i.loginsTo, Target: i.target, LastOutput: i.lastWords,
+		Module: func(typ string) activate.Module { return i.modules.of(typ).Module },
+		Shell:  func(r state.Instance) (runner.Command, error) { return Shell(a, r, true) },
+		Dirs:   func(system, id string) (string, string) { return i.dir.state(system, id), i.dir.run(id) },
+		Database: func(s *state.State, r state.InstanceSpec) (database.Server, string, bool) {
+			db, ok := i.databaseOf(s, r)
+			return db.Server, db.dataService(), ok
+		},
+		Prepare: func(ctx context.Context, s *state.State, r state.Instance) error {
+			if r.OnMirror() { // a plain directory takes the place of the mirror's mount point
+				if err := os.MkdirAll(i.dir.mirrored(r.System, ""), 0o755); err != nil {
+					return err
+				}
+			}
+			return a.runHooks(ctx, []hook{{"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"check", i.check}}, s, r)
+		},
+	}
+}
+
+// fixedReplica is a Replica that only returns one fixed State. Only an Agent's loops need the other methods.
+type fixedReplica struct {
+	Replica
+	state *state.State
+}
+
+func (f fixedReplica) State() *state.State { return f.state }

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// tellCutOff emits an event for each directory that a start has set aside.
-func (i *instances) tellCutOff(r state.InstanceSpec, in activate.Instance, known []string) {
+// emitVolumeResets emits an event for each volume directory that this start set aside because an earlier first start was interrupted.
+func (i *instances) emitVolumeResets(r state.InstanceSpec, in activate.Instance, known []string) {
 	for _, dir := range process.CutOff(in) {
 		if !slices.Contains(known, dir) {
 			i.cfg.emit("volume-reset", r, "the service's first start was interrupted, so its volume was initialised again; the files from that start are in %s", dir)
@@ -17,15 +17,15 @@ func (i *instances) tellCutOff(r state.InstanceSpec, in activate.Instance, known
 	}
 }
 
-// mayArm undoes cannotArm, whose reason may have been a new volume.
-func (o *own) mayArm(inst string) {
+// allowArming undoes cannotArm, so that the keeper may again start the instance on demand. The obstacle may only have been a new volume.
+func (o *own) allowArming(inst string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.armless, inst)
 }
 
-// followsLoneWriter reports whether a rollback brings back an instance with a writable mount beside one that expects to
-// be alone there. Earlier releases composed such instances to start first.
+// followsLoneWriter reports whether a rollback brings back an instance with a writable mount while another instance expects to be its only writer.
+// Earlier releases planned such instances to start before the old one stops.
 func followsLoneWriter(s *state.State, r state.InstanceSpec) bool {
 	g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation)
 	return g.Kind != state.KindDeploy && len(r.Spec.Launch.Writes()) > 0 && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), state.Instance.WritesAlone)

@@ -12,35 +12,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// startWarning identifies something that the person who deploys an instance should know, and that does not fail it.
+// startWarning is the key of a warning for the user who deploys an instance. Warnings do not fail the deployment.
 type startWarning struct{ instance, about string }
 
-// What warnings are about.
+// The topics of start warnings, for startWarning.about.
 const (
-	aboutWaiting     = "its check"
-	aboutPorts       = "its ports"
-	aboutProgress    = "its progress"
-	aboutPreparation = "its preparation"
+	topicWaiting     = "its check"
+	topicPorts       = "its ports"
+	topicProgress    = "its progress"
+	topicPreparation = "its preparation"
 )
 
-// liveWarning returns the text of a warning about a running program; "" once it no longer holds.
+// liveWarning returns the current text of a warning about a running program, or "" once the warning no longer applies.
 type liveWarning func(pid int) string
 
-// preparation is what an instance that has not started waits for. It is no warning, and is told only once it takes long.
-type preparation struct {
+// preparationWait describes what an instance is waiting for before it can start. It is not a warning, and is shown only if the wait is long.
+type preparationWait struct {
 	text  string
 	since time.Time
 }
 
-const slowPreparation = 2 * time.Second
+const slowPreparationThreshold = 2 * time.Second
 
-// tellWarnings adds the warnings to the observations, and forgets those that are over.
-func (i *instances) tellWarnings(s *state.State, all map[string]Observation) {
+// addWarnings adds the start warnings to the observations, and deletes the warnings that no longer apply.
+func (i *instances) addWarnings(s *state.State, all map[string]Observation) {
 	for k, warning := range i.warnings.Range {
 		key := k.(startWarning)
 		ob, observed := all[key.instance]
-		if waits, isPreparation := warning.(preparation); isPreparation {
-			if time.Since(waits.since) > slowPreparation {
+		if waits, isPreparation := warning.(preparationWait); isPreparation {
+			if time.Since(waits.since) > slowPreparationThreshold {
 				ob.Trouble = waits.text
 				all[key.instance] = ob
 			}
@@ -51,36 +51,36 @@ func (i *instances) tellWarnings(s *state.State, all map[string]Observation) {
 		if isLive && ob.Running {
 			text = live(ob.PID)
 		}
-		_, progressing := i.warnings.Load(startWarning{key.instance, aboutProgress})
+		_, progressing := i.warnings.Load(startWarning{key.instance, topicProgress})
 		switch {
 		case !s.Instances.Has(key.instance) || text == "" && ob.Running:
 			i.warnings.Delete(key)
-		case key.about == aboutWaiting && progressing: // it names a time that has passed
+		case key.about == topicWaiting && progressing: // this warning names a time limit that has been extended
 		case observed && text != "":
 			ob.StartWarning = strings.TrimPrefix(ob.StartWarning+"; "+text, "; ")
-			ob.StartIncomplete = ob.StartIncomplete || isLive || progressing || key.about == aboutWaiting
+			ob.StartIncomplete = ob.StartIncomplete || isLive || progressing || key.about == topicWaiting
 			ob.Progressing = progressing
 			all[key.instance] = ob
 		}
 	}
 }
 
-// slowStart is when people are told what a start waits for, so that they need not wait for its deadline.
-const slowStart = 15 * time.Second
+// slowStartThreshold is the time after which users are told what a start is waiting for, so that they need not wait for its deadline.
+const slowStartThreshold = 15 * time.Second
 
-// warningOfSlowStart returns a context in which a start says why it takes long, and why it goes on after the retries of
-// its check: see plan.StartPatience. Call end after the start.
-func (i *instances) warningOfSlowStart(ctx context.Context, s *state.State, r state.InstanceSpec, in activate.Instance) (_ context.Context, end func()) {
-	h := i.healthOf(&r)
+// withSlowStartWarnings returns a context in which a start warns why it takes long, and why it continues after its health check has used up its
+// retries; see plan.StartPatience. Call end after the start.
+func (i *instances) withSlowStartWarnings(ctx context.Context, s *state.State, r state.InstanceSpec, in activate.Instance) (_ context.Context, end func()) {
+	h := i.healthCheckOf(&r)
 	if r.Replicates {
 		return ctx, func() {}
 	}
-	key, began, usual := startWarning{r.Key, aboutWaiting}, time.Now(), plan.StartDeadline(r.Spec, h)
-	goal, kind, quiet := "ready", "warning", slowStart
+	key, began, usual := startWarning{r.Key, topicWaiting}, time.Now(), plan.StartDeadline(r.Spec, h)
+	goal, kind, quiet := "ready", "warning", slowStartThreshold
 	if h != nil {
 		goal = "healthy"
 		kind = "unhealthy"
-		quiet = max(slowStart, h.StartPeriod)
+		quiet = max(slowStartThreshold, h.StartPeriod)
 	}
 	var emittedAt time.Duration
 	warn := func(err error) {
@@ -94,7 +94,7 @@ func (i *instances) warningOfSlowStart(ctx context.Context, s *state.State, r st
 		text := fmt.Sprintf("not %s after %v: %s. %s %v; start_deadline sets another limit, and isonomia abort ends a deploy",
 			goal, age, i.withoutSecrets(s, r, err.Error()), outlook, in.Spec.ReadyWithin())
 		i.warnings.Store(key, text)
-		if age != emittedAt { // a check whose output varies must not flood the events
+		if age != emittedAt { // a health check whose output varies must not flood the events
 			emittedAt = age
 			i.cfg.emit(kind, r, "%s", text)
 		}

@@ -11,16 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// staysWarm is how long the store is trusted to have all of a warm copy. It is well within the store's grace time.
-const staysWarm = time.Minute
+// warmCopyTrustPeriod is how long the snapshot store is assumed to still have all chunks of a warm copy. It is far shorter than the store's grace
+// period.
+const warmCopyTrustPeriod = time.Minute
 
-// Finish stores what was captured. It must be called exactly once.
+// Finish writes captured data to the snapshot store. It must be called exactly once.
 type Finish = func(context.Context) (Dumped, error)
 
-// Capture fixes the state of a target whose writers are paused. They may go on before Finish, which does all that can wait.
-// The pause is short if a Dump has just made a warm copy.
+// Capture pins the present content of a target's data while its writers are paused. They may resume before Finish, which does all the work that can
+// wait. The pause is short if Dump has just made a warm copy.
 func (d *Store) Capture(ctx context.Context, s *state.State, t Target) (Finish, error) {
-	unlock := d.stages.Lock(string(t.dumps()))
+	unlock := d.stages.Lock(string(t.dumpStage()))
 	finish, err := d.capture(ctx, s, t)
 	if err != nil {
 		unlock()
@@ -45,17 +46,17 @@ func (d *Store) capture(ctx context.Context, s *state.State, t Target) (Finish, 
 		out, err := d.dumpStream(ctx, s, t, module, Still)
 		return func(context.Context) (Dumped, error) { return out, nil }, err
 	}
-	from, err := d.sourceOf(ctx, s, t, Still)
+	from, err := d.dumpFromModule(ctx, s, t, Still)
 	if err != nil {
 		return nil, err
 	}
-	if !from.Live { // the module has made a copy
+	if !from.Live { // the module has made its own copy, so storing it can wait
 		return func(ctx context.Context) (Dumped, error) {
-			defer d.release(from)
-			return d.place(ctx, s, t, from, Running, false)
+			defer d.releaseDump(from)
+			return d.storeOrStream(ctx, s, t, from, Running, false)
 		}, nil
 	}
-	defer d.release(from)
+	defer d.releaseDump(from)
 	if !isWarm {
 		if warm.key, err = d.Key(ctx, t.Spec.CustodyKey()); err != nil {
 			return nil, err
@@ -64,14 +65,14 @@ func (d *Store) capture(ctx context.Context, s *state.State, t Target) (Finish, 
 	return d.captureFiles(ctx, s, t, from, warm)
 }
 
-// captureFiles captures a state's own directory. It goes where its warm copy went, under the same key.
-func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from source, warm warmCopy) (Finish, error) {
+// captureFiles captures a service's own data directory. The snapshot goes to the same place as its warm copy, with the same encryption key.
+func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from dumpSource, warm warmCopy) (Finish, error) {
 	component := t.Spec.CustodyKey()
 	known, _ := knownRoots(s, component)
-	opts := snapshotstore.StateOptions{Name: component, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < staysWarm}
+	opts := snapshotstore.StateOptions{Name: component, Known: known, Key: warm.key, Over: warm.outline, JustPut: time.Since(warm.snapshot.At) < warmCopyTrustPeriod}
 	if t.Mirror != nil {
 		opts.CacheDir = t.scanCache()
-		opts.RoomToClone = roomToClone
+		opts.RoomToClone = freeSpaceToClone
 	}
 	opts.Visit = from.beginSurvey(warm.survey)
 	files, err := d.cfg.Objects.CaptureState(ctx, from.Dir, opts)
@@ -80,11 +81,11 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 	}
 	if files.Changed() > 0 {
 		files.Close()
-		return nil, otherWriter(t.Spec)
+		return nil, otherWriterError(t.Spec)
 	}
 	return func(ctx context.Context) (Dumped, error) {
 		defer files.Close()
-		reading, done := t.sparing(ctx)
+		reading, done := t.withMirrorSpaceLimit(ctx)
 		defer done()
 		info, err := files.Finish(reading)
 		if err != nil {
@@ -95,10 +96,10 @@ func (d *Store) captureFiles(ctx context.Context, s *state.State, t Target, from
 			return Dumped{}, err
 		}
 		out.Snapshot.Remote = warm.snapshot.Remote
-		return d.deliver(ctx, out, warmCopy{})
+		return d.finishPut(ctx, out, warmCopy{})
 	}, nil
 }
 
-func otherWriter(r state.InstanceSpec) error {
+func otherWriterError(r state.InstanceSpec) error {
 	return fmt.Errorf("the data of %s changed while it was being saved, although its services were stopped or paused: another program writes to it", r.Service)
 }

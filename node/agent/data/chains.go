@@ -19,7 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Extend returns the next snapshot of a chain, with the server's WAL up to a cut. The error is engine.ErrGap if there can be none.
+// Extend returns the next snapshot of a chain (a base backup plus WAL), with the server's WAL up to the position to. The error is engine.ErrGap if
+// the chain cannot be continued.
 func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainSource, head state.Snapshot, to engine.Cut) (state.Snapshot, error) {
 	defer d.cfg.Objects.Hold().Release()
 	wal, err := server.WAL(head.Archive.FirstWAL, head.Archive.LastWAL, to)
@@ -29,10 +30,10 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 	if !state.HeldByOther(s, head, "") {
 		return head, fmt.Errorf("%w: no node that is up has snapshot %d", engine.ErrGap, head.Generation)
 	}
-	if err := d.reachChain(ctx, s, head); err != nil {
+	if err := d.fetchChain(ctx, s, head); err != nil {
 		return head, err
 	}
-	next, err := d.withFiles(ctx, head, wal)
+	next, err := d.extendWithFiles(ctx, head, wal)
 	if lostOnRemote := head.Remote != "" && errors.Is(err, snapshotstore.ErrMissing); lostOnRemote {
 		err = fmt.Errorf("%w: %w", engine.ErrGap, err)
 	}
@@ -40,8 +41,8 @@ func (d *Store) Extend(ctx context.Context, s *state.State, server engine.ChainS
 	return next, err
 }
 
-// reachChain brings a chain into the store, unless it grows on a remote.
-func (d *Store) reachChain(ctx context.Context, s *state.State, head state.Snapshot) error {
+// fetchChain brings a chain's newest snapshot into the local store, unless the chain is extended directly on a backup remote.
+func (d *Store) fetchChain(ctx context.Context, s *state.State, head state.Snapshot) error {
 	if d.UseKey(s); plan.GrowsOnRemote(s, head) {
 		return nil
 	}
@@ -57,17 +58,18 @@ func (d *Store) reachChain(ctx context.Context, s *state.State, head state.Snaps
 	return err
 }
 
-// BaseBackup begins a chain of the running server of a target, after a cut. It returns the cut from which the chain counts.
+// BaseBackup begins a new chain with a base backup of a target's running server, after a WAL position. It returns the position from which the chain
+// is usable.
 func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut) (snap state.Snapshot, end engine.Cut, err error) {
 	return d.BaseBackupAcrossGap(ctx, s, t, server, after, state.Archive{})
 }
 
-// BaseBackupAcrossGap is BaseBackup after a chain that is out of reach, unless that is zero. The new chain gets the WAL that
-// would have continued it, if the server has all of that: see state.Archive.Bridges.
+// BaseBackupAcrossGap is BaseBackup for when the previous chain, unreached, is unavailable. The new chain also gets the WAL that would have continued
+// that chain, if the server still has all of it; see state.Archive.Bridges. unreached may be zero.
 func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Target, server engine.ChainSource, after engine.Cut, unreached state.Archive) (snap state.Snapshot, end engine.Cut, err error) {
 	d.UseKey(s)
 	var bridges string
-	out, err := d.putStream(ctx, stream{after: newestOr(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
+	out, err := d.putStream(ctx, stream{after: newestSnapshotOrStub(s, t), fill: func(draft *snapshotstore.Draft, key *[32]byte) (_ Dumped, err error) {
 		var info snapshotstore.StateInfo
 		if info, end, err = copyServer(ctx, draft, server, after); err != nil {
 			return Dumped{}, err
@@ -87,7 +89,7 @@ func (d *Store) BaseBackupAcrossGap(ctx context.Context, s *state.State, t Targe
 	return out.Snapshot, end, err
 }
 
-// copyServer adds a base backup to a draft, and the WAL of the meantime.
+// copyServer adds a base backup to a draft snapshot, followed by the WAL that the server wrote meanwhile.
 func copyServer(ctx context.Context, draft *snapshotstore.Draft, server engine.ChainSource, after engine.Cut) (info snapshotstore.StateInfo, end engine.Cut, err error) {
 	if _, err = draft.AddTar(ctx, func(w io.Writer) error { return server.BaseBackup(ctx, w) }); err != nil {
 		return info, end, err
@@ -105,10 +107,10 @@ func copyServer(ctx context.Context, draft *snapshotstore.Draft, server engine.C
 	return info, end, err
 }
 
-// WithTarget returns a stray snapshot that recovers a stored chain to a time.
+// WithTarget returns a stray snapshot that, when it is loaded, recovers a stored chain to the time at.
 func (d *Store) WithTarget(ctx context.Context, chain state.Snapshot, at time.Time) (state.Snapshot, error) {
-	snap, err := d.withFiles(ctx, chain, func(w io.Writer) error {
-		out, text := tar.NewWriter(w), targetText(at)
+	snap, err := d.extendWithFiles(ctx, chain, func(w io.Writer) error {
+		out, text := tar.NewWriter(w), formatRecoveryTarget(at)
 		if err := out.WriteHeader(&tar.Header{Name: engine.TargetFile, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now()}); err != nil {
 			return err
 		}
@@ -121,16 +123,16 @@ func (d *Store) WithTarget(ctx context.Context, chain state.Snapshot, at time.Ti
 	return snap, err
 }
 
-// Bridge returns a stored chain with the WAL of the later chain that bridges its gap. It is in no catalogue.
+// Bridge extends the earlier chain with the WAL that the later chain stored for the gap between them. The result is not added to the catalogue.
 func (d *Store) Bridge(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error) {
 	if err := errors.Join(d.Fetch(ctx, s, earlier), d.Reach(ctx, s, later)); err != nil {
 		return earlier, err
 	}
 	joined := earlier
-	joined.Remote = "" // it is here now
+	joined.Remote = "" // the chain is in the local store now
 	for _, part := range []string{engine.WALDir, engine.EndFile, engine.TailFile} {
 		var err error
-		if joined, err = d.withFiles(ctx, joined, func(w io.Writer) error { return d.Export(ctx, later, part, w) }); err != nil {
+		if joined, err = d.extendWithFiles(ctx, joined, func(w io.Writer) error { return d.Export(ctx, later, part, w) }); err != nil {
 			return earlier, err
 		}
 	}
@@ -138,20 +140,20 @@ func (d *Store) Bridge(ctx context.Context, s *state.State, earlier, later state
 	return joined, nil
 }
 
-// setTarget is WithTarget for a chain that is unpacked.
-func setTarget(p activate.Payload, at time.Time) error {
-	return durable.WriteFile(filepath.Join(p.Dir, engine.TargetFile), targetText(at), 0o600)
+func setRecoveryTarget(p activate.Payload, at time.Time) error {
+	return durable.WriteFile(filepath.Join(p.Dir, engine.TargetFile), formatRecoveryTarget(at), 0o600)
 }
 
-func targetText(at time.Time) []byte { return at.UTC().AppendFormat(nil, time.RFC3339Nano) }
+func formatRecoveryTarget(at time.Time) []byte { return at.UTC().AppendFormat(nil, time.RFC3339Nano) }
 
-// withFiles returns a new snapshot like another, with the files of a tar archive too. If the store lacks that one, both are on its remote.
-func (d *Store) withFiles(ctx context.Context, of state.Snapshot, files func(io.Writer) error) (state.Snapshot, error) {
+// extendWithFiles returns a new snapshot with the files of another snapshot plus those of a tar archive. If the local store lacks the old snapshot,
+// the new one is also stored on its remote.
+func (d *Store) extendWithFiles(ctx context.Context, of state.Snapshot, files func(io.Writer) error) (state.Snapshot, error) {
 	base, err := snapshotstore.ParseID(of.ID)
 	if err != nil {
 		return of, err
 	}
-	st := stream{after: of, kind: extension, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	st := stream{after: of, kind: streamOfWAL, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		if err := draft.BeginWith(ctx, base, func(w io.Writer) error { return d.Export(ctx, of, "", w) }); err != nil {
 			return Dumped{}, err
 		}
@@ -160,11 +162,11 @@ func (d *Store) withFiles(ctx context.Context, of state.Snapshot, files func(io.
 		return Dumped{Snapshot: state.Snapshot{System: of.System, Service: of.Service, Container: of.Container, Type: of.Type, Facts: of.Facts, Server: of.Server, Schema: of.Schema, Archive: of.Archive,
 			ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Encrypted: key != nil}}, err
 	}}
-	out, err := d.putExtension(ctx, st)
+	out, err := d.putChainExtension(ctx, st)
 	return out.Snapshot, err
 }
 
-func (d *Store) putExtension(ctx context.Context, st stream) (Dumped, error) {
+func (d *Store) putChainExtension(ctx context.Context, st stream) (Dumped, error) {
 	of := st.after
 	if of.Remote == "" {
 		return d.putStream(ctx, st)
@@ -173,17 +175,17 @@ func (d *Store) putExtension(ctx context.Context, st stream) (Dumped, error) {
 		return Dumped{}, err
 	}
 	if slices.Contains(of.Holders, d.cfg.Node) {
-		if whole, _ := d.Has(ctx, of); whole { // the fetch below meets that error too
+		if whole, _ := d.Has(ctx, of); whole { // the fetch below reports the error of Has
 			return d.putStream(ctx, st)
 		}
 	}
 	if err := d.fetchTree(ctx, of, of.ID, snapshotstore.FetchOptions{Outline: true}); err != nil {
 		return Dumped{}, err
 	}
-	return d.spill(ctx, &spiller{stream: st, remote: of.Remote, begun: true})
+	return d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: of.Remote, isSpilling: true})
 }
 
-// Extract dumps a database from a snapshot of its server, through a scratch server. Both targets are scratch ones.
+// Extract dumps one database from a snapshot of its server, by starting a temporary server. Both targets must be temporary (scratch) instances.
 func (d *Store) Extract(ctx context.Context, s *state.State, server, database Target, from state.Snapshot) (out Dumped, err error) {
 	carrier, ok := server.Module.(activate.Carrier)
 	if !ok {
@@ -200,7 +202,7 @@ func (d *Store) Extract(ctx context.Context, s *state.State, server, database Ta
 			return err
 		})
 	})
-	if from.Facts == "" { // it is from elsewhere, so it is loaded like an archive
+	if from.Facts == "" { // the snapshot was imported, so its dump is loaded like an imported archive
 		out.Snapshot.Facts, out.Snapshot.Ownership = "", true
 	}
 	return out, err

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// closePatience is how long the programs of a volume may take to end, if their node was down when they were told to.
-const closePatience = 30 * time.Second
+// volumeCloseTimeout is how long the programs that use a volume may take to end, if their node was down when they were told to stop.
+const volumeCloseTimeout = 30 * time.Second
 
 // CheckConversion returns an error if Convert would fail. The source may still be in use.
 func CheckConversion(ctx context.Context, from, to Target) error {
@@ -30,17 +30,17 @@ func CheckConversion(ctx context.Context, from, to Target) error {
 	return disk.RoomFor(dir, disk.Used(ctx, dir))
 }
 
-// Convert replaces the state of a stopped target with a copy of another's. Each is a volume or an activate.VolumeServer.
+// Convert replaces a stopped target's data with a copy of another target's data. Each target is a volume or an activate.VolumeServer.
 func (d *Store) Convert(ctx context.Context, from, to Target) error {
 	defer d.stages.Lock(string(to.Stage))()
-	if err := to.growFor(ctx, disk.Used(ctx, from.Instance.StateDir), 0); err != nil {
+	if err := to.growMirrorFor(ctx, disk.Used(ctx, from.Instance.StateDir), 0); err != nil {
 		return err
 	}
 	dir, err := to.Stage.empty("converted")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = statedir.Remove(dir) }() // or else Sweep does
+	defer func() { _ = statedir.Remove(dir) }() // if this fails, Sweep removes the directory
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (d *Store) Convert(ctx context.Context, from, to Target) error {
 }
 
 func copyVolume(ctx context.Context, from Target, dir string) error {
-	if err := statedir.Place(from.Instance.StateDir).Close(ctx, closePatience); err != nil {
+	if err := statedir.Place(from.Instance.StateDir).Close(ctx, volumeCloseTimeout); err != nil {
 		return err
 	}
 	p, err := from.Module.Dump(ctx, from.Instance, "", true)
@@ -68,7 +68,8 @@ func copyVolume(ctx context.Context, from Target, dir string) error {
 	return err
 }
 
-// AsVolume recovers the snapshot of a server, and stores the result as that of a volume. Both targets are scratch ones.
+// AsVolume recovers the snapshot of a database server, and stores the resulting files as a snapshot of a volume. Both targets must be temporary
+// instances.
 func (d *Store) AsVolume(ctx context.Context, s *state.State, server, volume Target, from state.Snapshot) (out Dumped, err error) {
 	err = server.Stage.Try(ctx, 0, func(ctx context.Context) error {
 		p, err := d.unpackForTest(ctx, s, server, from, false)
@@ -81,7 +82,7 @@ func (d *Store) AsVolume(ctx context.Context, s *state.State, server, volume Tar
 		if err := d.Convert(ctx, server, volume); err != nil {
 			return err
 		}
-		if err := statedir.Remove(server.Instance.StateDir); err != nil { // the store needs the room
+		if err := statedir.Remove(server.Instance.StateDir); err != nil { // the snapshot store needs this disk space
 			return err
 		}
 		out, err = d.Dump(ctx, s, volume, Ended)

@@ -10,23 +10,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// refusalLasts keeps a node from fetching, again and again, a copy that does not fit.
-const refusalLasts = time.Hour
+const copyRefusalDuration = time.Hour
 
-// refusal is the last copy of a state that found no room.
-type refusal struct {
+// copyRefusal records the last attempt to fetch a copy of a service's snapshot that failed for lack of disk space.
+type copyRefusal struct {
 	why  error
 	at   time.Time
-	free int64 // before it began
+	free int64 // free disk space before the attempt
 }
 
-func (r refusal) stands(free int64) bool {
-	return time.Since(r.at) < refusalLasts && free <= r.free+budget.Small
+func (r copyRefusal) stillApplies(free int64) bool {
+	return time.Since(r.at) < copyRefusalDuration && free <= r.free+budget.Small
 }
 
-// FetchCopy is Fetch for a node that is to be a holder, within the disk's budget.
+// FetchCopy is like Fetch, for a node that is to store an additional copy of the snapshot. It stays within the disk's budget.
 func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapshot, dataDir string) error {
-	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // Fetch meets that error too
+	if whole, _ := d.Has(ctx, snap); whole || s.IsAwaited(snap) { // Fetch reports the error of Has
 		return d.Fetch(ctx, s, snap)
 	}
 	space, err := disk.SpaceAt(dataDir)
@@ -34,11 +33,11 @@ func (d *Store) FetchCopy(ctx context.Context, s *state.State, snap state.Snapsh
 		return err
 	}
 	found, _ := d.refused.Load(snap.CustodyKey())
-	if last, _ := found.(refusal); last.stands(space.Free) {
+	if last, _ := found.(copyRefusal); last.stillApplies(space.Free) {
 		return last.why
 	}
 	if err = d.fetchWithinBudget(ctx, s, snap, dataDir); disk.IsFull(err) {
-		d.refused.Store(snap.CustodyKey(), refusal{err, time.Now(), space.Free})
+		d.refused.Store(snap.CustodyKey(), copyRefusal{err, time.Now(), space.Free})
 	} else if err == nil {
 		d.refused.Delete(snap.CustodyKey())
 	}
@@ -50,13 +49,14 @@ func (d *Store) fetchWithinBudget(ctx context.Context, s *state.State, snap stat
 	if err != nil {
 		return err
 	}
-	if err := d.admit(ctx, dataDir, need); err != nil {
+	if err := d.reserveSpace(ctx, dataDir, need); err != nil {
 		return err
 	}
 	return withinBudget(ctx, dataDir, nil, func(ctx context.Context) error { return d.Fetch(ctx, s, snap) })
 }
 
-// roomForCopy estimates low, unless a try in vain would be a download from a remote.
+// roomForCopy estimates the disk space for a snapshot's copy. The estimate is low, except where a failed attempt would waste a download from a
+// remote.
 func (d *Store) roomForCopy(ctx context.Context, s *state.State, snap state.Snapshot) (int64, error) {
 	if snap.Remote == "" {
 		return snap.Stored, nil

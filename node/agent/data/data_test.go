@@ -179,7 +179,7 @@ func (endless) Dump(ctx context.Context, _ activate.Instance, dir string, _ bool
 	}
 	defer f.Close()
 	for err == nil {
-		if _, err = f.Write(make([]byte, 1<<20)); err == nil && disk.IsFull(roomForTest(Stage(dir), 0)) {
+		if _, err = f.Write(make([]byte, 1<<20)); err == nil && disk.IsFull(checkSpaceForTest(Stage(dir), 0)) {
 			<-ctx.Done() // how much more it would write depends on the machine's load
 			err = ctx.Err()
 		}
@@ -194,7 +194,7 @@ func TestDumpLeavesRoom(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := newStore(t, nil).Dump(ctx, &state.State{}, of, Running)
-	if !disk.IsFull(err) || !strings.Contains(err.Error(), "of the 41.9 MB of free disk space") || roomForTest(of.Stage, 30<<20) != nil {
-		t.Errorf("%v; afterwards: %v", err, roomForTest(of.Stage, 30<<20))
+	if !disk.IsFull(err) || !strings.Contains(err.Error(), "of the 41.9 MB of free disk space") || checkSpaceForTest(of.Stage, 30<<20) != nil {
+		t.Errorf("%v; afterwards: %v", err, checkSpaceForTest(of.Stage, 30<<20))
 	}
 }

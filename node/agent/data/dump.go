@@ -73,30 +73,30 @@ func (d *Store) DumpTo(ctx context.Context, s *state.State, t Target, node strin
 // dump puts the state of a target into the store of a node; "": this one.
 func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users, to string) (Dumped, error) {
 	d.UseKey(s)
-	defer d.stages.Lock(string(t.dumps()))()
+	defer d.stages.Lock(string(t.dumpStage()))()
 	if module, streams := t.Module.(activate.StreamDumper); streams && to == "" {
 		return d.dumpStream(ctx, s, t, module, users)
 	}
-	from, err := d.sourceOf(ctx, s, t, users)
+	from, err := d.dumpFromModule(ctx, s, t, users)
 	if err != nil {
 		return Dumped{}, err
 	}
-	defer d.release(from)
+	defer d.releaseDump(from)
 	if to != "" {
 		return d.put(ctx, s, t, from, users, destination{node: to})
 	}
-	return d.place(ctx, s, t, from, users, false)
+	return d.storeOrStream(ctx, s, t, from, users, false)
 }
 
 // DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
 func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(activate.Instance) (activate.Payload, error)) (Dumped, error) {
 	d.UseKey(s)
-	defer d.stages.Lock(string(t.dumps()))()
+	defer d.stages.Lock(string(t.dumpStage()))()
 	p, err := raw(t.Instance)
 	if err != nil {
 		return Dumped{}, err
 	}
-	return d.place(ctx, s, t, source{Payload: p}, Ended, true)
+	return d.storeOrStream(ctx, s, t, dumpSource{Payload: p}, Ended, true)
 }
 
 // keep puts a directory of a component into the store of a node; "": this one.
@@ -129,7 +129,7 @@ func (d *Store) Taken(component string) bool {
 }
 
 // put stores a payload at a destination.
-func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, users Users, to destination) (Dumped, error) {
+func (d *Store) put(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, to destination) (Dumped, error) {
 	r, final := t.Spec, users == Ended
 	known, _ := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
@@ -151,7 +151,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, use
 	live := p.Live && users == Running || info.Changed > 0
 	if users != Running && live {
 		d.cfg.Objects.Settle(info.Root)
-		return Dumped{}, otherWriter(r)
+		return Dumped{}, otherWriterError(r)
 	}
 	out, err := d.describe(ctx, s, t, p.payload(), info, key, to.node)
 	if err != nil {
@@ -160,7 +160,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p source, use
 	out.Live, out.Snapshot.Remote = live, to.remote
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
 	out.Unchanged = info.AtRest && newest.ID == out.Snapshot.ID && newest.Remote == to.remote
-	return d.deliver(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
+	return d.finishPut(ctx, out, warmCopy{outline: outline, key: key, survey: p.survey})
 }
 
 // describe returns the snapshot of a payload whose files are stored, and puts its facts beside them.
@@ -194,7 +194,7 @@ func (d *Store) putFacts(ctx context.Context, t Target, facts map[string]string,
 	if err != nil {
 		return "", err
 	}
-	dir, err := t.dumps().empty("facts")
+	dir, err := t.dumpStage().empty("facts")
 	if err != nil {
 		return "", err
 	}

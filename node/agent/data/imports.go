@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
 
-// Import stores a tar archive as the content of snap, within the budget. The caller records the result.
+// Import stores a tar archive as the content of snap, within the disk's budget. The caller adds the result to the catalogue.
 func (d *Store) Import(ctx context.Context, snap state.Snapshot, from io.Reader, opts archive.Options) (state.Snapshot, error) {
 	key, err := d.Key(ctx, snap.CustodyKey())
 	if err != nil {
@@ -22,7 +22,7 @@ func (d *Store) Import(ctx context.Context, snap state.Snapshot, from io.Reader,
 	err = withinBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) error {
 		info, err := draft.Import(ctx, from, opts)
 		snap.ID, snap.Size, snap.Stored, snap.Files = info.Root.String(), int64(info.Bytes), int64(info.Stored), int64(info.Files)
-		if err == nil { // the sender may yet find a wrong checksum
+		if err == nil { // read to the end, because the sender may still report a wrong checksum
 			_, err = io.Copy(io.Discard, from)
 		}
 		return err

@@ -15,52 +15,51 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// A restore without room for two copies makes the state's own directory the warm copy, so that only the differences are
-// written. The state is missing meanwhile, and so no service starts on half of it.
+// If there is no space for two copies, a restore works in place: the service's own data directory becomes the warm copy, and only the differences are
+// written. The directory is missing meanwhile, so no service can start on half-restored data.
 
 const (
 	inPlaceFile = "in-place"
-	warmDir     = ".state.warm" // where the store keeps the warm copy of STAGE/state
+	warmDir     = ".state.warm" // the directory in which the snapshot store keeps the warm copy of STAGE/state
 )
 
-// InPlace reports whether a restore has taken the state's files, and has not ended. There are no previous data to go on with.
+// InPlace reports whether an unfinished in-place restore has taken the service's files. In that case there is no previous data to return to.
 func (s Stage) InPlace() bool {
 	_, err := os.Lstat(filepath.Join(string(s), inPlaceFile))
 	return err == nil
 }
 
-// regainFiles makes the files of a restore in place the warm copy again, if it was cut off on their way to the module.
-func (t Target) regainFiles() {
+// resumeInPlaceFiles makes the files of an in-place restore the warm copy again, if the restore was interrupted while it handed them to the module.
+func (t Target) resumeInPlaceFiles() {
 	if t.Stage.InPlace() {
 		for _, dir := range []string{filepath.Join(string(t.Stage), "state"), statedir.Incoming(t.Instance.StateDir, !types.Runs(t.Instance.Type))} {
-			_ = os.Rename(dir, filepath.Join(string(t.Stage), warmDir)) // mostly there is none
+			_ = os.Rename(dir, filepath.Join(string(t.Stage), warmDir)) // usually the directory does not exist
 		}
 	}
 }
 
-// PrepareLoad does what it can of a Load while the service runs, after Reach. inPlace says that the present files will be
-// changed. The error is disk.IsFull if there is no room even so.
+// PrepareLoad does as much of a Load as is possible while the service runs. Call Reach first. inPlace says that the restore will overwrite the
+// present files. If space is lacking even then, the error satisfies disk.IsFull.
 func (d *Store) PrepareLoad(ctx context.Context, t Target, snap state.Snapshot) (inPlace bool, err error) {
 	if !t.Stage.InPlace() {
-		if inPlace, err = d.needsPlace(ctx, t, snap); err != nil {
+		if inPlace, err = d.needsInPlaceRestore(ctx, t, snap); err != nil {
 			return false, err
 		} else if !inPlace {
 			d.LayOut(ctx, t.Stage, snap)
 			return false, nil
 		}
 	}
-	if err := d.compareAsStream(ctx, snap); err != nil {
+	if err := d.checkChunkHashes(ctx, snap); err != nil {
 		return true, err
 	}
 	d.readThrough.Store(t.Stage, snap.ID)
 	return true, nil
 }
 
-// needsPlace reports whether a snapshot fits only in place of the present files.
-func (d *Store) needsPlace(ctx context.Context, t Target, snap state.Snapshot) (bool, error) {
+func (d *Store) needsInPlaceRestore(ctx context.Context, t Target, snap state.Snapshot) (bool, error) {
 	var cramped error
 	if t.Mirror != nil {
-		cramped = t.growFor(ctx, d.Room(ctx, snap), snap.Files)
+		cramped = t.growMirrorFor(ctx, d.Room(ctx, snap), snap.Files)
 	}
 	err := d.RoomFor(ctx, t.Stage, snap)
 	if !disk.IsFull(err) {
@@ -76,7 +75,7 @@ func (d *Store) needsPlace(ctx context.Context, t Target, snap state.Snapshot) (
 		return false, nil
 	}
 	if cramped != nil {
-		cramped = t.growFor(ctx, need-present, 0)
+		cramped = t.growMirrorFor(ctx, need-present, 0)
 	}
 	if err := disk.RoomFor(stage, max(need-present, 0)); err != nil {
 		return true, cmp.Or(cramped, err)
@@ -84,14 +83,15 @@ func (d *Store) needsPlace(ctx context.Context, t Target, snap state.Snapshot) (
 	return true, nil
 }
 
-// makeWay begins a restore in place if it must. The snapshot has been read through by then.
-func (d *Store) makeWay(ctx context.Context, t Target, snap state.Snapshot) error {
+// beginInPlaceIfNeeded begins an in-place restore if there is no space for two copies. Before that, it makes sure that the whole snapshot is
+// readable.
+func (d *Store) beginInPlaceIfNeeded(ctx context.Context, t Target, snap state.Snapshot) error {
 	whole, _ := d.readThrough.LoadAndDelete(t.Stage)
 	dir, err := t.Stage.path("state")
 	if err != nil {
 		return err
 	}
-	t.regainFiles()
+	t.resumeInPlaceFiles()
 	if hasWarmCopy(dir) && (whole != snap.ID || t.Stage.InPlace()) {
 		return nil
 	}
@@ -101,23 +101,23 @@ func (d *Store) makeWay(ctx context.Context, t Target, snap state.Snapshot) erro
 			return err
 		}
 	}
-	if needed, err := d.needsPlace(ctx, t, snap); err != nil || !needed {
+	if needed, err := d.needsInPlaceRestore(ctx, t, snap); err != nil || !needed {
 		return err
 	}
 	if whole != snap.ID {
-		if err := d.compareAsStream(ctx, snap); err != nil {
+		if err := d.checkChunkHashes(ctx, snap); err != nil {
 			return err
 		}
 	}
-	present, err := t.Module.Dump(ctx, t.Instance, "", true) // fails while they are in use
+	present, err := t.Module.Dump(ctx, t.Instance, "", true) // fails while the files are in use
 	if err != nil {
 		return err
 	}
-	return t.Stage.take(present.Dir)
+	return t.Stage.adoptAsWarmCopy(present.Dir)
 }
 
-// take makes a state's directory the warm copy.
-func (s Stage) take(files string) error {
+// adoptAsWarmCopy moves a service's data directory into the stage, where it becomes the warm copy of an in-place restore.
+func (s Stage) adoptAsWarmCopy(files string) error {
 	warm, begun := filepath.Join(string(s), warmDir), s.InPlace()
 	if err := durable.WriteFile(filepath.Join(string(s), inPlaceFile), nil, 0o600); err != nil {
 		return err
@@ -140,12 +140,12 @@ func (s Stage) endInPlace() error {
 	return durable.SyncDir(string(s))
 }
 
-// endInPlace completes a Load in place, whose first try had the given result.
+// endInPlace completes an in-place Load, whose first attempt returned l and err.
 func (d *Store) endInPlace(ctx context.Context, t Target, snap state.Snapshot, l Loaded, err error) (Loaded, error) {
 	warm := filepath.Join(string(t.Stage), warmDir)
-	defer t.regainFiles()
-	if disk.IsFull(err) || errors.Is(err, os.ErrPermission) { // new files came before the old ones went, or one is protected
-		if err = d.compareAsStream(ctx, snap); err == nil {
+	defer t.resumeInPlaceFiles()
+	if disk.IsFull(err) || errors.Is(err, os.ErrPermission) { // new files were written before old ones were deleted, or a file is protected
+		if err = d.checkChunkHashes(ctx, snap); err == nil {
 			err = statedir.Remove(warm)
 		}
 		if err == nil {

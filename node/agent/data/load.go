@@ -31,7 +31,7 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 		return Loaded{}, fmt.Errorf("snapshot %d is an intermediate copy of a database server's snapshot: restore the original snapshot instead", snap.Generation)
 	}
 	defer d.stages.Lock(string(t.Stage))()
-	err := d.makeWay(ctx, t, snap)
+	err := d.beginInPlaceIfNeeded(ctx, t, snap)
 	var l Loaded
 	if err == nil {
 		l, err = d.load(ctx, t, snap)
@@ -46,7 +46,7 @@ func (d *Store) load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	began := time.Now()
 	p, written, err := d.unpack(ctx, t, snap)
 	if err == nil && !t.At.IsZero() {
-		err = setTarget(p, t.At)
+		err = setRecoveryTarget(p, t.At)
 	}
 	if err != nil {
 		return Loaded{}, err

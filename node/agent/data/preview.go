@@ -14,12 +14,12 @@ import (
 
 // PreviewOptions are the arguments of directory.PreviewOf.
 type PreviewOptions struct {
-	NoCache    bool // all files count as changed
+	NoCache    bool // if true, all files count as changed
 	MaxEntries uint64
 	Deadline   time.Time
 }
 
-// Preview looks at the files that a module gives as its dump, as they would be captured: see directory.PreviewOf.
+// Preview measures the files that a snapshot of the target would capture, without storing them; see directory.PreviewOf.
 func (d *Store) Preview(ctx context.Context, s *state.State, t Target, files statedir.Locator, how PreviewOptions) (directory.Preview, error) {
 	d.UseKey(s)
 	p, _, err := files.Locate(ctx, t.Instance, false)
@@ -28,21 +28,21 @@ func (d *Store) Preview(ctx context.Context, s *state.State, t Target, files sta
 	}
 	opts := snapshotstore.StateOptions{Name: t.Spec.CustodyKey(), CacheDir: t.scanCache(), NoCache: how.NoCache}
 	if d.cfg.Keys != nil {
-		if keys := d.cfg.Keys.All(opts.Name); len(keys) > 0 { // Key may write to the log, which a plan must not
+		if keys := d.cfg.Keys.All(opts.Name); len(keys) > 0 { // d.Key is avoided because it may write to the log, which a plan must not do
 			opts.Key = &keys[len(keys)-1]
 		}
 	}
 	if t.Mirror != nil {
-		opts.RoomToClone = roomToClone
+		opts.RoomToClone = freeSpaceToClone
 	}
 	return d.cfg.Objects.PreviewState(ctx, p.Dir, opts, how.MaxEntries, how.Deadline)
 }
 
-// StoredSize is that of snapshotstore.Store.
+// StoredSize returns how many bytes a chunk would take in the snapshot store.
 func (d *Store) StoredSize(chunk []byte) int { return d.cfg.Objects.StoredSize(chunk) }
 
-// Lack returns how many of the bytes by which a component's snapshot grows the store do not fit, even after history
-// has given way. It is 0 if a remote can take the snapshot.
+// Lack returns how many bytes are missing on the disk if a snapshot grows the store by growth, even after old snapshots are evicted. It returns 0 if
+// a backup remote can take the snapshot.
 func (d *Store) Lack(s *state.State, component string, growth int64) int64 {
 	space, err := disk.SpaceAt(d.cfg.Objects.Dir())
 	if err != nil || d.remoteFor(component) != "" || space.Disk().Admits(growth) {

@@ -12,10 +12,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 )
 
-// receiptFile lies in the stage because a release that does not know it sweeps it away there, before it starts any service.
+// receiptFile records up to which snapshot this node's copy of the data is saved. It is in the stage, so that an older release, which would not
+// update it, deletes it before starting any service.
 const receiptFile = "receipt.json"
 
-// Receipt returns the receipt for this node's copy. One that is missing or damaged covers nothing.
+// Receipt returns the record of which snapshot contains this node's copy of the data. A missing or damaged file gives a receipt that covers nothing.
 func (s Stage) Receipt() reconcile.Receipt {
 	var x reconcile.Receipt
 	text, err := os.ReadFile(filepath.Join(string(s), receiptFile))
@@ -38,10 +39,10 @@ func (s Stage) PutReceipt(x reconcile.Receipt) error {
 	return durable.WriteFile(path, text, 0o600)
 }
 
-// DiscardReceipt removes the receipt for good, if there is one.
+// DiscardReceipt durably removes the receipt, if there is one.
 func (s Stage) DiscardReceipt() error {
 	path := filepath.Join(string(s), receiptFile)
-	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || statedir.Place(s).IsAway() { // Remove would fail on a read-only disk
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || statedir.Place(s).IsAway() { // check first, because Remove would fail on a read-only disk
 		return nil
 	}
 	if err := os.Remove(path); err != nil {

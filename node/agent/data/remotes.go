@@ -16,34 +16,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// A snapshot that would crowd the disk is streamed to a remote. The store gets only its outline, and lends the chunks from
-// the files while the leader uploads them. What changes until the writers are paused is stored, and follows once they run again.
+// A snapshot that would fill the disk too much is streamed to a backup remote. The local store gets only its outline (the metadata), and serves the
+// chunks from the service's files while the leader uploads them. Changes up to the writers' pause are stored locally, and uploaded after they resume.
 
-// Remotes hold snapshots in place of this node's store.
+// Remotes gives access to the backup remotes that store snapshots in place of this node's store.
 type Remotes interface {
-	// RemoteFor returns the remote for a component's snapshots; "" if there is none.
+	// RemoteFor returns the remote for the snapshots of the data with this custody key, or "" if there is none.
 	RemoteFor(component string) string
-	// Holding returns the remote that holds a snapshot by now; "" if none does.
+	// Holding returns the remote that currently stores a snapshot, or "" if none does.
 	Holding(state.Snapshot) string
-	// Deposit returns once snap.Remote has a snapshot; of a warm copy, what has not changed meanwhile.
+	// Deposit uploads a snapshot to snap.Remote, and returns when that is done. Of a warm copy it uploads only what has not changed meanwhile.
 	Deposit(ctx context.Context, snap state.Snapshot, warm bool) (sent int64, err error)
-	// Sources returns where to read a snapshot that a remote holds.
+	// Sources returns the sources from which a snapshot on a remote can be read.
 	Sources(state.Snapshot) []snapshotstore.Source
 }
 
-// UseRemotes must be called before the Store is used, if at all.
+// UseRemotes lets the Store keep snapshots on backup remotes. It is optional, but must be called before the Store is used.
 func (d *Store) UseRemotes(r Remotes) { d.remotes = r }
 
 func (d *Store) isOnRemote(snap state.Snapshot) bool {
 	return d.remotes != nil && d.remotes.Holding(snap) != ""
 }
 
-// warmCopy is the last copy of a state that was changing.
+// warmCopy is the latest copy of a service's data that was made while the data was changing.
 type warmCopy struct {
 	snapshot state.Snapshot
-	outline  *snapshotstore.Outline // nil unless it was streamed
+	outline  *snapshotstore.Outline // nil unless the copy was streamed to a remote
 	key      *[32]byte
-	survey   *statedir.Survey // nil if its module made the facts
+	survey   *statedir.Survey // nil if the module computed the facts itself
 }
 
 func (d *Store) warmCopyOf(component string) (warmCopy, bool) {
@@ -52,18 +52,18 @@ func (d *Store) warmCopyOf(component string) (warmCopy, bool) {
 	return warm, ok
 }
 
-// destination says where put sends a state. The zero value is this node's store.
+// destination says where put sends a snapshot. The zero value means this node's store.
 type destination struct {
 	node    string
 	remote  string
 	salvage bool
 }
 
-// place puts a payload into the store, or streams it to a remote if it would crowd the disk.
-func (d *Store) place(ctx context.Context, s *state.State, t Target, p source, users Users, salvage bool) (Dumped, error) {
+// storeOrStream puts dumped data into the local store, or streams it to a backup remote if it would fill the disk too much.
+func (d *Store) storeOrStream(ctx context.Context, s *state.State, t Target, p dumpSource, users Users, salvage bool) (Dumped, error) {
 	component := t.Spec.CustodyKey()
 	warm, _ := d.warmCopyOf(component)
-	space, err := disk.SpaceAt(string(t.dumps()))
+	space, err := disk.SpaceAt(string(t.dumpStage()))
 	if err != nil {
 		return Dumped{}, err
 	}
@@ -73,21 +73,21 @@ func (d *Store) place(ctx context.Context, s *state.State, t Target, p source, u
 	case remote != "" && nearlyStored:
 		places = space.Disk().Places(0, hurried)
 	case remote != "":
-		places = space.Disk().Places(d.growth(ctx, s, component, space, p.Dir), hurried)
-	case users == Running && !space.Disk().Admits(d.growth(ctx, s, component, space, p.Dir)):
+		places = space.Disk().Places(d.estimateStoreGrowth(ctx, s, component, space, p.Dir), hurried)
+	case users == Running && !space.Disk().Admits(d.estimateStoreGrowth(ctx, s, component, space, p.Dir)):
 		if err := d.roomForFiles(ctx, t, space, p.Dir); err != nil {
 			return Dumped{}, err
 		}
 	}
 	return d.tryPlaces(ctx, places, func(at budget.Place) (Dumped, error) {
 		if at == budget.Store {
-			return d.putHere(ctx, s, t, p, users, destination{salvage: salvage})
+			return d.putLocally(ctx, s, t, p, users, destination{salvage: salvage})
 		}
 		return d.put(ctx, s, t, p, users, destination{salvage: salvage, remote: remote})
 	})
 }
 
-// remoteFor returns "" if no remote can hold a component's snapshots.
+// remoteFor returns the backup remote that can store the snapshots of the data with this custody key, or "".
 func (d *Store) remoteFor(component string) string {
 	if d.remotes == nil || d.cfg.Keys == nil {
 		return ""
@@ -95,7 +95,7 @@ func (d *Store) remoteFor(component string) string {
 	return d.remotes.RemoteFor(component)
 }
 
-// tryPlaces goes on to the next place if the disk is full, or the remote fails.
+// tryPlaces calls put for each storage place in turn, moving to the next if the disk is full or the remote fails.
 func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(budget.Place) (Dumped, error)) (Dumped, error) {
 	var here, there error = syscall.ENOSPC, nil
 	for _, at := range places {
@@ -104,44 +104,44 @@ func (d *Store) tryPlaces(ctx context.Context, places []budget.Place, put func(b
 			there = err
 		case disk.IsFull(err) && at == budget.Store:
 			here = err
-			d.makeRoom(ctx, budget.Small) // frees what it has left
+			d.makeRoom(ctx, budget.Small) // frees what the failed attempt left in the store
 		default:
 			return out, err
 		}
 	}
 	if there == nil {
-		return Dumped{}, withoutRemote(here)
+		return Dumped{}, withRemoteHint(here)
 	}
 	return Dumped{}, fmt.Errorf("a second copy of the data does not fit on the disk (%w), and cannot be sent to %w", here, there)
 }
 
-func withoutRemote(full error) error {
+func withRemoteHint(full error) error {
 	return fmt.Errorf("%w; a snapshot needs no local disk space if it can be sent to a backup remote on another disk", full)
 }
 
-// growth estimates by how much a snapshot of dir grows the store. It returns 0 where no directory could crowd the disk.
-func (d *Store) growth(ctx context.Context, s *state.State, component string, space disk.Space, dir string) int64 {
+// estimateStoreGrowth estimates how much a snapshot of dir grows the store. It returns 0 if the disk is so empty that no directory could fill it.
+func (d *Store) estimateStoreGrowth(ctx context.Context, s *state.State, component string, space disk.Space, dir string) int64 {
 	if !space.Disk().CrowdedBy(space.Size - space.Free) {
 		return 0
 	}
 	stored, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return slices.Contains(x.Holders, d.cfg.Node) })
 	last, _ := s.NewestSnapshot(component, nil)
 	if mayStillBeAsLarge := last.Size <= space.Size-space.Free; last.Remote != "" && mayStillBeAsLarge && !space.Disk().Admits(last.Size-stored.Size) {
-		return last.Size - stored.Size // no need to walk the files. If they have shrunk, the snapshot after this one knows
+		return last.Size - stored.Size // no need to walk the files; if they have shrunk, the next snapshot notices
 	}
 	return disk.Used(ctx, dir) - stored.Size
 }
 
-// RemoteError is a failure of a remote, or of the leader on the way to it. It says nothing about the data.
+// RemoteError is a failure of a backup remote, or of the leader, through which remotes are reached. It does not mean that the data is damaged.
 type RemoteError struct{ error }
 
-// Is lets a caller see that the remote has lost an object, but does not let a full remote pass for a full disk.
+// Is matches only snapshotstore.ErrMissing, so that callers see a lost object but do not mistake a full remote for a full local disk.
 func (e RemoteError) Is(target error) bool {
 	return target == snapshotstore.ErrMissing && errors.Is(e.error, target)
 }
 
-// blameRemote makes the failure of a source a RemoteError, and says where a missing object should have been.
-func (d *Store) blameRemote(snap state.Snapshot, err error) error {
+// wrapRemoteError turns the failure of a source into a RemoteError. For a missing object, it names the remote that should have had it.
+func (d *Store) wrapRemoteError(snap state.Snapshot, err error) error {
 	if failed, ok := errors.AsType[*snapshotstore.SourceError](err); ok {
 		return RemoteError{fmt.Errorf("%s: %w", failed.Source, failed.Err)}
 	}
@@ -151,9 +151,9 @@ func (d *Store) blameRemote(snap state.Snapshot, err error) error {
 	return err
 }
 
-// deliver ends a put. An outline goes to its remote now, while its files are there; what was put over one, in Record.
-// next is kept if out is a warm copy.
-func (d *Store) deliver(ctx context.Context, out Dumped, next warmCopy) (Dumped, error) {
+// finishPut completes a put. An outline is uploaded to its remote now, while its files still exist; changes on top of an outline are uploaded later,
+// in Record. If out is a warm copy, next is remembered as the current one.
+func (d *Store) finishPut(ctx context.Context, out Dumped, next warmCopy) (Dumped, error) {
 	snap := out.Snapshot
 	if next.outline != nil {
 		sent, err := d.remotes.Deposit(ctx, snap, out.Live)
@@ -172,20 +172,20 @@ func (d *Store) deliver(ctx context.Context, out Dumped, next warmCopy) (Dumped,
 	return out, nil
 }
 
-// CompleteWarmCopy makes the warm copy that Dump has just sent to a remote readable for another node. It lacks the chunks that
-// changed before their upload, so the files that had those are read again, and their new chunks are stored.
+// CompleteWarmCopy makes the warm copy that Dump has just sent to a remote readable by another node. That copy lacks the chunks that changed before
+// their upload, so the affected files are read again, and their new chunks are stored.
 func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, sent Dumped) (Dumped, error) {
-	defer d.stages.Lock(string(t.dumps()))()
+	defer d.stages.Lock(string(t.dumpStage()))()
 	component := t.Spec.CustodyKey()
 	warm, _ := d.warmCopyOf(component)
 	if warm.outline == nil {
 		return sent, nil
 	}
-	from, err := d.sourceOf(ctx, s, t, Running)
+	from, err := d.dumpFromModule(ctx, s, t, Running)
 	if err != nil {
 		return sent, err
 	}
-	defer d.release(from)
+	defer d.releaseDump(from)
 	info, err := d.cfg.Objects.PutState(ctx, from.Dir, snapshotstore.StateOptions{Name: component, CacheDir: t.scanCache(), Key: warm.key, Over: warm.outline})
 	if err != nil {
 		return sent, err
@@ -200,7 +200,8 @@ func (d *Store) CompleteWarmCopy(ctx context.Context, s *state.State, t Target, 
 	return sent, nil
 }
 
-// Record calls add for a snapshot once that is whole at its holder. Afterwards only State keeps it in the store.
+// Record finishes any pending upload of a snapshot, and then calls add to put it into the catalogue. Afterwards only State keeps it from being
+// deleted.
 func (d *Store) Record(ctx context.Context, snap state.Snapshot, add func() error) error {
 	if _, unsent := d.unsent.LoadAndDelete(snap.ID); unsent && snap.Remote != "" {
 		if _, err := d.remotes.Deposit(ctx, snap, false); err != nil {
@@ -209,13 +210,13 @@ func (d *Store) Record(ctx context.Context, snap state.Snapshot, add func() erro
 		}
 	}
 	err := add()
-	if err == nil { // else it may yet be committed
+	if err == nil { // after an error the entry may still be committed, so the snapshot stays protected
 		d.Settle(snap)
 	}
 	return err
 }
 
-// Settle says that State has a new snapshot, or that nobody wants it. Until then no full disk takes it from the store.
+// Settle ends the protection of a new snapshot, because State now lists it or nobody wants it. Until then it is not deleted even on a full disk.
 func (d *Store) Settle(snap state.Snapshot) {
 	for _, tree := range []string{snap.ID, snap.Facts} {
 		if root, err := snapshotstore.ParseID(tree); err == nil {
@@ -224,7 +225,7 @@ func (d *Store) Settle(snap state.Snapshot) {
 	}
 }
 
-// replaceWarm gives up a component's warm copy for a newer one, or for none.
+// replaceWarm releases the current warm copy of a service's data, and remembers next instead, unless that is empty.
 func (d *Store) replaceWarm(component string, next warmCopy) {
 	if was, ok := d.warm.LoadAndDelete(component); ok {
 		d.Settle(was.(warmCopy).snapshot)
@@ -234,7 +235,7 @@ func (d *Store) replaceWarm(component string, next warmCopy) {
 	}
 }
 
-// fetchTree brings a tree of a snapshot into the store.
+// fetchTree brings one tree of a snapshot (its files or its facts) into the local store.
 func (d *Store) fetchTree(ctx context.Context, snap state.Snapshot, tree string, opts snapshotstore.FetchOptions) error {
 	if !d.isOnRemote(snap) {
 		return d.cfg.Fetch(ctx, tree, opts)
@@ -243,10 +244,10 @@ func (d *Store) fetchTree(ctx context.Context, snap state.Snapshot, tree string,
 	if err != nil {
 		return err
 	}
-	return d.blameRemote(snap, d.cfg.Objects.Fetch(ctx, root, d.remotes.Sources(snap), snapshotstore.FetchOptions{Outline: opts.Outline, Patient: true}))
+	return d.wrapRemoteError(snap, d.cfg.Objects.Fetch(ctx, root, d.remotes.Sources(snap), snapshotstore.FetchOptions{Outline: opts.Outline, Patient: true}))
 }
 
-// read calls use with the contents of a snapshot, after Reach. No eviction takes them away meanwhile.
+// read calls use with the contents of a snapshot, which cannot be evicted meanwhile. Call Reach first.
 func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from snapshotstore.Contents, root snapshotstore.ID) error) error {
 	root, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
@@ -256,7 +257,7 @@ func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from sna
 		return use(d.cfg.Objects, root)
 	}
 	defer d.cfg.Objects.Hold().Release()
-	_, _ = d.cfg.Objects.HasTree(ctx, root) // brings it under the hold; use meets the error too
+	_, _ = d.cfg.Objects.HasTree(ctx, root) // this puts the tree under the hold; use reports any error
 	if !d.isOnRemote(snap) {
 		return use(d.cfg.Objects, root)
 	}
@@ -266,22 +267,22 @@ func (d *Store) read(ctx context.Context, snap state.Snapshot, use func(from sna
 	if err == nil {
 		err = use(from, root)
 	}
-	return d.blameRemote(snap, err)
+	return d.wrapRemoteError(snap, err)
 }
 
-// Export writes a file or a directory of a snapshot as a tar archive, after Reach; "" is all of it.
+// Export writes a file or directory of a snapshot as a tar archive, or everything if path is "". Call Reach first.
 func (d *Store) Export(ctx context.Context, snap state.Snapshot, path string, w io.Writer) error {
 	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ExportPart(ctx, root, path, w)
 	})
 }
 
-// compareAsStream checks every chunk of a snapshot against its hash, and writes nothing.
-func (d *Store) compareAsStream(ctx context.Context, snap state.Snapshot) error {
+// checkChunkHashes checks every chunk of a snapshot against its hash, and writes nothing.
+func (d *Store) checkChunkHashes(ctx context.Context, snap state.Snapshot) error {
 	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ReadThrough(ctx, root, nil)
 	})
 }
 
-// Hold keeps in the store what is fetched from now on, until release.
+// Hold protects everything that is fetched from now on against deletion from the store, until release is called.
 func (d *Store) Hold() (release func()) { return d.cfg.Objects.Hold().Release }

@@ -19,11 +19,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// journalSuffixes are SQLite's. It would apply such a file to another version of the database.
+// journalSuffixes name SQLite's journal files. SQLite would apply such a file even to another version of its database.
 var journalSuffixes = []string{"-wal", "-shm", "-journal"}
 
-// Salvage lists the files that stray has anew or changed since base, and adds those below paths that the target lacks. The
-// target's state must be plain files, and may be in use.
+// Salvage lists the files that the snapshot stray has added or changed since base. Of the files below paths, it restores those that the target lacks.
+// The target's data must be plain files, and may be in use.
 func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, stray state.Snapshot, paths []string) ([]api.SalvagedFile, error) {
 	defer d.Hold()()
 	files, err := d.changedFiles(ctx, s, base, stray)
@@ -46,7 +46,7 @@ func (d *Store) Salvage(ctx context.Context, s *state.State, t Target, base, str
 	}
 	defer root.Close()
 	for i := range files {
-		files[i].Status = statusIn(root, files[i]) // of all first: a database that is brought back needs its journal
+		files[i].Status = salvageStatusOf(root, files[i]) // judge all files before restoring any: a restored database needs its journal too
 	}
 	for i := range files {
 		f := &files[i]
@@ -69,7 +69,7 @@ func isBelow(file, dir string) bool {
 	return dir == "." || file == dir || strings.HasPrefix(file, dir+"/")
 }
 
-func statusIn(root *os.Root, f api.SalvagedFile) api.SalvageStatus {
+func salvageStatusOf(root *os.Root, f api.SalvagedFile) api.SalvageStatus {
 	switch found, err := root.Lstat(f.Path); {
 	case err == nil && found.Size() == f.Size && found.ModTime().Equal(f.Modified):
 		return api.SalvagePresent
@@ -105,7 +105,7 @@ func (d *Store) changedFiles(ctx context.Context, s *state.State, base, stray st
 	return files, err
 }
 
-// addFile adds one file of a snapshot, with the directories above it.
+// addFile copies one file of a snapshot into root, and creates its parent directories.
 func (d *Store) addFile(ctx context.Context, snap state.Snapshot, file string, root *os.Root) error {
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup

@@ -10,49 +10,49 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// source is what a module has dumped. If that is a directory in use, the store's walk gathers its facts.
-type source struct {
+// dumpSource is the output of a module's dump. If that is a directory in use, its facts (fingerprint) are gathered while the store scans it.
+type dumpSource struct {
 	activate.Payload
-	staged   string            // the stage's directory that the module was given, or ""
-	describe statedir.Describe // nil if Payload has its facts
-	survey   *statedir.Survey  // for describe
+	stageDir string            // the directory in the stage that the module dumped into, or ""
+	describe statedir.Describe // nil if Payload already has the facts
+	survey   *statedir.Survey  // the input for describe
 }
 
-// sourceOf has a module dump its state. The caller must release it.
-func (d *Store) sourceOf(ctx context.Context, s *state.State, t Target, users Users) (from source, err error) {
+// dumpFromModule makes a module dump the target's data. The caller must release the result.
+func (d *Store) dumpFromModule(ctx context.Context, s *state.State, t Target, users Users) (from dumpSource, err error) {
 	if module, ok := t.Module.(statedir.Locator); ok && users != Ended {
-		if _, err := t.dumps().path("dump"); err != nil { // room is measured at the stage
-			return source{}, err
+		if _, err := t.dumpStage().path("dump"); err != nil { // create the stage, because free space is measured there
+			return dumpSource{}, err
 		}
 		if from.Payload, from.describe, err = module.Locate(ctx, t.Instance, false); err != nil {
-			return source{}, DumpError{err}
+			return dumpSource{}, DumpError{err}
 		}
 		return from, nil
 	}
-	if from.staged, err = t.dumps().empty("dump"); err != nil {
-		return source{}, err
+	if from.stageDir, err = t.dumpStage().empty("dump"); err != nil {
+		return dumpSource{}, err
 	}
-	if users == Ended { // a move or a restore waits for it, and may be the way off a full disk
-		from.Payload, err = t.Module.Dump(ctx, t.Instance, from.staged, true)
+	if users == Ended { // no disk budget: a move or restore waits for this dump, and may be the only way off a full disk
+		from.Payload, err = t.Module.Dump(ctx, t.Instance, from.stageDir, true)
 	} else {
-		from.Payload, err = d.dumpWithinBudget(ctx, s, t, from.staged)
+		from.Payload, err = d.dumpWithinBudget(ctx, s, t, from.stageDir)
 	}
 	if err != nil {
-		d.release(from)
-		return source{}, DumpError{err}
+		d.releaseDump(from)
+		return dumpSource{}, DumpError{err}
 	}
 	return from, nil
 }
 
-func (d *Store) release(from source) {
-	if from.staged != "" {
-		d.discard(from.staged)
+func (d *Store) releaseDump(from dumpSource) {
+	if from.stageDir != "" {
+		d.discard(from.stageDir)
 	}
 }
 
-// beginSurvey returns the visitor for one scan. warm is the survey of the scan that wrote the cache, or nil. It holds for unchanged files,
-// because setting a mark or a capability changes a file's ctime.
-func (f *source) beginSurvey(warm *statedir.Survey) func(directory.Visited) error {
+// beginSurvey returns the function that gathers facts about each file during one scan. warm is the survey of the scan that wrote the cache, or nil.
+// It stays valid for unchanged files, because setting a mark or a capability changes a file's ctime.
+func (f *dumpSource) beginSurvey(warm *statedir.Survey) func(directory.Visited) error {
 	if f.describe == nil {
 		return nil
 	}
@@ -68,8 +68,8 @@ func (f *source) beginSurvey(warm *statedir.Survey) func(directory.Visited) erro
 	}
 }
 
-// payload has the facts, after a scan.
-func (f *source) payload() activate.Payload {
+// payload returns the dump with its facts filled in. Call it after the scan.
+func (f *dumpSource) payload() activate.Payload {
 	p := f.Payload
 	if f.describe != nil {
 		p.Facts, p.Left = f.describe(f.survey)

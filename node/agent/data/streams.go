@@ -13,28 +13,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Dumps, base backups and WAL pass into the store as their server writes them. Their size is known only at the end, so they
-// spill to a remote from the moment that the disk gets tight. That remote then holds the snapshot.
+// Dumps, base backups and WAL are streamed into the store while their server writes them. Their size is known only at the end, so they overflow
+// (spill) to a backup remote as soon as disk space gets scarce. That remote then stores the snapshot.
 
 type streamKind int
 
-// All but the first may use the services' part of the disk.
+// The kinds of streams. All except streamOfRunning may use the disk space that is reserved for services.
 const (
-	ofRunning streamKind = iota
-	ofStopped            // a move or a restore waits for it
-	extension            // it has all files of the snapshot before; WAL takes more room in the spool than in the store
+	streamOfRunning streamKind = iota
+	streamOfStopped            // a move or a restore waits for this stream
+	streamOfWAL                // adds WAL to the files of the previous snapshot; WAL takes more space in the spool than in the store
 )
 
-// stream is a snapshot in the making that is read from a server.
+// stream describes a snapshot that is being read from a database server.
 type stream struct {
-	// after is the newest snapshot of the same state; without one it only names the state.
+	// after is the newest snapshot of the same data. If there is none, only its system, service and container are set.
 	after state.Snapshot
 	kind  streamKind
-	// fill may be called again, with another draft.
+	// fill writes the snapshot into a draft. It may be called again with another draft.
 	fill func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error)
 }
 
-// putStream returns once the snapshot is whole in the store or on a remote.
+// putStream stores a streamed snapshot, and returns once it is complete in the local store or on a remote.
 func (d *Store) putStream(ctx context.Context, st stream) (Dumped, error) {
 	remote, places := d.remoteFor(st.after.CustodyKey()), []budget.Place{budget.Store}
 	if remote != "" {
@@ -42,45 +42,44 @@ func (d *Store) putStream(ctx context.Context, st stream) (Dumped, error) {
 	}
 	return d.tryPlaces(ctx, places, func(at budget.Place) (Dumped, error) {
 		if at == budget.Store {
-			return d.spill(ctx, &spiller{stream: st})
+			return d.runStreamAttempt(ctx, &streamAttempt{stream: st})
 		}
-		if st.kind != extension && st.after.Remote == remote {
-			if out, err := d.spill(ctx, &spiller{stream: st, remote: remote, has: st.after.ID}); !errors.Is(err, snapshotstore.ErrMissing) {
+		if st.kind != streamOfWAL && st.after.Remote == remote {
+			if out, err := d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: remote, remoteBase: st.after.ID}); !errors.Is(err, snapshotstore.ErrMissing) {
 				return out, err
 			}
 		}
-		return d.spill(ctx, &spiller{stream: st, remote: remote})
+		return d.runStreamAttempt(ctx, &streamAttempt{stream: st, remote: remote})
 	})
 }
 
-// spiller is one try of a stream.
-type spiller struct {
+type streamAttempt struct {
 	stream
-	remote string // "": nothing may spill
-	has    string // the ID of a snapshot that the remote is taken to have; may be ""
-	begun  bool
-	sent   int64
+	remote     string // "" if the stream must stay in the local store
+	remoteBase string // the ID of a snapshot that the remote is assumed to have, or ""
+	isSpilling bool
+	sent       int64
 }
 
-// begins implements snapshotstore.Spill for the disk at dir.
-func (p *spiller) begins(dir string, stored int64, staged func() int64) (bool, error) {
+// shouldSpill reports whether the stream must now overflow from the disk at dir to the remote. It implements snapshotstore.Spill.Begins.
+func (p *streamAttempt) shouldSpill(dir string, stored int64, staged func() int64) (bool, error) {
 	space, err := disk.SpaceAt(dir)
-	if p.kind == extension {
+	if p.kind == streamOfWAL {
 		stored += p.after.Size
 	}
 	switch {
-	case err != nil || p.begun:
-	case p.remote != "" && p.kind == ofStopped:
-		p.begun = space.Disk().MustSpill(stored)
+	case err != nil || p.isSpilling:
+	case p.remote != "" && p.kind == streamOfStopped:
+		p.isSpilling = space.Disk().MustSpill(stored)
 	case p.remote != "":
-		p.begun = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first spares a walk
-	case p.kind == ofRunning && space.Disk().Overdrawn(stored):
-		err = overdrawn(stored, space.Free+stored)
+		p.isSpilling = space.Disk().Spills(stored, 0) && space.Disk().Spills(stored, staged()) // the first, cheap check often avoids walking the stages
+	case p.kind == streamOfRunning && space.Disk().Overdrawn(stored):
+		err = overBudgetError(stored, space.Free+stored)
 	}
-	return p.begun, err
+	return p.isSpilling, err
 }
 
-func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
+func (d *Store) runStreamAttempt(ctx context.Context, p *streamAttempt) (Dumped, error) {
 	key, err := d.Key(ctx, p.after.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
@@ -92,16 +91,16 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 	defer draft.Close()
 	staged := sync.OnceValue(func() int64 { return disk.Used(ctx, d.cfg.Stages) })
 	to := snapshotstore.Spill{
-		Begins: func(stored int64) (bool, error) { return p.begins(d.cfg.Objects.Dir(), stored, staged) },
+		Begins: func(stored int64) (bool, error) { return p.shouldSpill(d.cfg.Objects.Dir(), stored, staged) },
 		Send: func(parcel snapshotstore.ID) error {
-			return d.deposit(ctx, p, state.Snapshot{System: p.after.System, Service: p.after.Service, Container: p.after.Container, ID: parcel.String()}, true)
+			return d.uploadToRemote(ctx, p, state.Snapshot{System: p.after.System, Service: p.after.Service, Container: p.after.Container, ID: parcel.String()}, true)
 		},
 	}
-	to.Sent, _ = snapshotstore.ParseID(p.has) // zero if there is none
+	to.Sent, _ = snapshotstore.ParseID(p.remoteBase) // the zero ID if the remote has no earlier snapshot
 	draft.SpillTo(ctx, to)
 	out, err := p.fill(draft, key)
-	if err == nil && p.begun {
-		err = d.deposit(ctx, p, out.Snapshot, false)
+	if err == nil && p.isSpilling {
+		err = d.uploadToRemote(ctx, p, out.Snapshot, false)
 		out.Snapshot.Remote, out.Snapshot.Stored, out.Fresh = p.remote, p.sent, uint64(p.sent)
 	}
 	if err != nil {
@@ -110,7 +109,7 @@ func (d *Store) spill(ctx context.Context, p *spiller) (Dumped, error) {
 	return out, err
 }
 
-func (d *Store) deposit(ctx context.Context, p *spiller, snap state.Snapshot, isParcel bool) error {
+func (d *Store) uploadToRemote(ctx context.Context, p *streamAttempt, snap state.Snapshot, isParcel bool) error {
 	snap.Remote = p.remote
 	sent, err := d.remotes.Deposit(ctx, snap, isParcel)
 	if p.sent += sent; err != nil {
@@ -119,27 +118,27 @@ func (d *Store) deposit(ctx context.Context, p *spiller, snap state.Snapshot, is
 	return nil
 }
 
-// newestOr returns the newest snapshot of a target's state, or else one that only names that state.
-func newestOr(s *state.State, t Target) state.Snapshot {
+// newestSnapshotOrStub returns the newest snapshot of a target's data. If there is none, only system, service and container are set.
+func newestSnapshotOrStub(s *state.State, t Target) state.Snapshot {
 	last, _ := s.NewestSnapshot(t.Spec.CustodyKey(), nil)
 	last.System, last.Service, last.Container = t.Spec.System, t.Spec.Service, t.Spec.Container
 	return last
 }
 
-// dumpStream is dump for a module that needs no room for its rows.
+// dumpStream is like dump, for a module that streams its dump into the store and so needs no temporary disk space.
 func (d *Store) dumpStream(ctx context.Context, s *state.State, t Target, module activate.StreamDumper, users Users) (Dumped, error) {
-	kind := ofRunning
+	kind := streamOfRunning
 	if users == Ended {
-		kind = ofStopped
+		kind = streamOfStopped
 	}
-	return d.putStream(ctx, stream{after: newestOr(s, t), kind: kind, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
+	return d.putStream(ctx, stream{after: newestSnapshotOrStub(s, t), kind: kind, fill: func(draft *snapshotstore.Draft, key *[32]byte) (Dumped, error) {
 		dir, err := t.Stage.empty("dump")
 		if err != nil {
 			return Dumped{}, err
 		}
 		defer d.discard(dir)
 		sink := draftSink{draft: draft, dir: dir}
-		p, err := module.DumpInto(ctx, t.Instance, dir, users == Ended, sink.take)
+		p, err := module.DumpInto(ctx, t.Instance, dir, users == Ended, sink.addFile)
 		if sink.failed != nil {
 			return Dumped{}, sink.failed
 		} else if err != nil {
@@ -154,15 +153,15 @@ func (d *Store) dumpStream(ctx context.Context, s *state.State, t Target, module
 	}})
 }
 
-// draftSink tells the failures of the store from those of a module, which would count as damaged data.
+// draftSink writes a module's dump into a draft. It keeps the store's failures apart from the module's, which would count as damaged data.
 type draftSink struct {
 	draft  *snapshotstore.Draft
 	dir    string
 	failed error
 }
 
-// take is an activate.FileSink.
-func (k *draftSink) take(name string, write func(io.Writer) error) error {
+// addFile implements activate.FileSink.
+func (k *draftSink) addFile(name string, write func(io.Writer) error) error {
 	err := activate.FilesIn(k.dir)(name, func(io.Writer) error {
 		return k.draft.AddFile(name, func(w io.Writer) error {
 			if err := write(w); err != nil {

@@ -16,18 +16,19 @@ import (
 )
 
 const (
-	// A scratch server needs room for itself and its log, and for tables and indexes of about serverGrowth times their dump.
-	serverRoom   = 300 << 20
-	serverGrowth = 2
+	// A temporary database server needs scratchServerBaseSpace for itself and its log, plus about dumpExpansionFactor times the dump for tables and
+	// indexes.
+	scratchServerBaseSpace = 300 << 20
+	dumpExpansionFactor    = 2
 )
 
-// TestRestore restores a snapshot into a scratch target, all of whose files lie in its stage. An error is the snapshot's
-// fault, unless it is activate.ErrUntried.
+// TestRestore restores a snapshot into a temporary target, all of whose files are in its stage. An error means that the snapshot is bad, unless it is
+// activate.ErrUntried.
 func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
 	return t.Stage.Try(ctx, 0, func(ctx context.Context) error { return d.testRestore(ctx, s, t, snap) })
 }
 
-// CompareAsStream is TestRestore for plain files. It reads each of them and the facts, compares their hashes, and writes nothing.
+// CompareAsStream replaces TestRestore for plain files. It reads all files and facts of a snapshot, checks their hashes, and writes nothing.
 func (d *Store) CompareAsStream(ctx context.Context, s *state.State, snap state.Snapshot) error {
 	if snap.Encrypted {
 		if _, err := d.Key(ctx, snap.CustodyKey()); err != nil {
@@ -36,25 +37,25 @@ func (d *Store) CompareAsStream(ctx context.Context, s *state.State, snap state.
 	}
 	err := d.Reach(ctx, s, snap)
 	if err == nil {
-		err = d.compareAsStream(ctx, snap)
+		err = d.checkChunkHashes(ctx, snap)
 	}
 	if facts, none := snapshotstore.ParseID(snap.Facts); err == nil && none == nil {
 		err = d.cfg.Objects.ReadThrough(ctx, facts, nil)
 	}
-	if Hindered(err) || ctx.Err() != nil || d.heldElsewhere(snap) {
+	if Hindered(err) || ctx.Err() != nil || d.isStoredOnOtherNode(snap) {
 		return activate.Untried(err)
 	}
 	return err
 }
 
-func (d *Store) heldElsewhere(snap state.Snapshot) bool {
+func (d *Store) isStoredOnOtherNode(snap state.Snapshot) bool {
 	return slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node })
 }
 
-// Try runs a test in a scratch stage if there is room for need bytes, and ends it before it fills the disk. What is the
-// machine's fault becomes activate.ErrUntried.
+// Try runs a test restore in a temporary stage if need bytes are free, and cancels it before it fills the disk. Errors that the machine causes become
+// activate.ErrUntried.
 func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) error) error {
-	if err := roomForTest(s, need); err != nil {
+	if err := checkSpaceForTest(s, need); err != nil {
 		return activate.Untried(err)
 	}
 	err := withinBudget(ctx, string(s), nil, test)
@@ -86,8 +87,8 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 	}
 	p, err := d.unpackForTest(ctx, s, t, snap, types.Of(t.Instance.Type).HasLogin())
 	switch {
-	case err != nil && d.heldElsewhere(snap):
-		return activate.Untried(err) // that node's copy may be whole
+	case err != nil && d.isStoredOnOtherNode(snap):
+		return activate.Untried(err) // another node's copy of the snapshot may be intact
 	case err != nil:
 		return err
 	case onServer:
@@ -96,7 +97,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 			return activate.Untried(err)
 		}
 		return server.TestLoad(ctx, t.Instance, p, dir)
-	case types.Of(t.Instance.Type).HasLogin(): // Load would reach the real server
+	case types.Of(t.Instance.Type).HasLogin(): // Load would write to the production server
 		return activate.Untried(fmt.Errorf("type %s cannot start a temporary server for a test restore", t.Instance.Type))
 	}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
@@ -109,30 +110,41 @@ func (d *Store) unpackForTest(ctx context.Context, s *state.State, t Target, sna
 	if err := d.Reach(ctx, s, snap); err != nil {
 		return activate.Payload{}, err
 	}
-	need := scratchRoom(d.Room(ctx, snap), onServer)
+	need := spaceForTestRestore(d.Room(ctx, snap), onServer)
 	d.MakeRoomForTest(ctx, t.Stage, need)
-	if err := roomForTest(t.Stage, need); err != nil {
+	if err := checkSpaceForTest(t.Stage, need); err != nil {
 		return activate.Payload{}, err
 	}
 	p, _, err := d.unpack(ctx, t, snap)
 	return p, err
 }
 
-func scratchRoom(files int64, onServer bool) int64 {
+func spaceForTestRestore(files int64, onServer bool) int64 {
 	if onServer {
-		return files + serverGrowth*files + serverRoom
+		return files + dumpExpansionFactor*files + scratchServerBaseSpace
 	}
 	return files
 }
 
-// MakeRoomForTest has history give way to a scratch instance. Otherwise one that fits at first never would again.
+// MakeRoomForTest evicts old snapshots to make space for a test restore. Otherwise accumulating snapshots would eventually prevent all tests.
 func (d *Store) MakeRoomForTest(ctx context.Context, stage Stage, need int64) {
-	_ = d.admit(ctx, string(stage), need) // the test says what is still lacking
+	_ = d.reserveSpace(ctx, string(stage), need) // the test restore reports how much space is still lacking
 }
 
-func roomForTest(stage Stage, need int64) error {
+func checkSpaceForTest(stage Stage, need int64) error {
 	if err := disk.WithinBudget(string(stage), need); err != nil {
 		return fmt.Errorf("not enough disk space for a test restore in %s: %w", stage, err)
 	}
 	return nil
+}
+
+// RoomForDrill estimates the disk space that a restore drill needs for a snapshot: in its temporary store, and restored.
+func (d *Store) RoomForDrill(ctx context.Context, snap state.Snapshot) int64 {
+	room := d.Room(ctx, snap)
+	return room + spaceForTestRestore(room, types.Of(snap.Type).HasLogin())
+}
+
+// Facts returns the facts of a stored snapshot: the fingerprint, such as row counts, against which a restore is checked.
+func (d *Store) Facts(ctx context.Context, stage Stage, snap state.Snapshot) (map[string]string, error) {
+	return d.readFacts(ctx, stage, snap.Facts)
 }

@@ -1,4 +1,4 @@
-package agent
+package inside
 
 import (
 	"cmp"
@@ -15,9 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/resolver"
 )
 
-// giveNames has the names and virtual addresses of the members lead to them. A drill has no proxy, so those of other services lead nowhere.
-func (c *scratchSite) giveNames(ctx context.Context) error {
-	k := c.agent.cfg.Keeper
+// setUpNames makes the names and virtual addresses of the drill's services lead to them. A drill has no proxy, so other services' names lead nowhere.
+func (c *drillSite) setUpNames(ctx context.Context) error {
+	k := c.node.Keeper
 	if can, err := k.Redirects(ctx); !can || len(c.Names) == 0 {
 		return err
 	}
@@ -28,15 +28,14 @@ func (c *scratchSite) giveNames(ctx context.Context) error {
 	table := routing.Table{Names: c.Names}
 	for _, name := range c.Names {
 		if m, ok := c.listenerOf(name); ok {
-			table.Redirects = append(table.Redirects, redirectsTo(m, name.Address, c.entranceOf(m))...)
-			table.Presences = append(table.Presences, routing.Presence{Address: name.Address, Nodes: []string{c.agent.cfg.Node}})
+			table.Redirects = append(table.Redirects, redirectsTo(m, name.Address, c.redirectTarget(m))...)
+			table.Presences = append(table.Presences, routing.Presence{Address: name.Address, Nodes: []string{NodeID}})
 		}
 	}
 	return cmp.Or(hosts.Write(c.Dir, c.Names), k.SetNetwork(ctx, table, 0, dnsPort))
 }
 
-// serveNames answers DNS queries for the rest of the process.
-func (c *scratchSite) serveNames(ctx context.Context) (port int, err error) {
+func (c *drillSite) serveNames(ctx context.Context) (port int, err error) {
 	system := c.Subject().Spec.System
 	tcp, err := new(net.ListenConfig).Listen(ctx, "tcp", hostPort(routing.ResolverAddress(system).String(), 0))
 	if err != nil {
@@ -54,12 +53,12 @@ func (c *scratchSite) serveNames(ctx context.Context) (port int, err error) {
 	return tcp.Addr().(*net.TCPAddr).Port, nil
 }
 
-func (c *scratchSite) indexOf(service string) int {
+func (c *drillSite) indexOf(service string) int {
 	return slices.IndexFunc(c.Members, func(m drill.Member) bool { return m.Spec.Service == service })
 }
 
-// listenerOf returns the member that takes the connections for a name. For a database that is its server.
-func (c *scratchSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
+// listenerOf returns the drill's service that accepts the connections for a name. For a database, that is its server.
+func (c *drillSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
 	i := c.indexOf(name.Service)
 	if i >= 0 && types.Of(c.Members[i].Spec.Spec.Type).HasLogin() && c.Members[i].Spec.Guest != "" {
 		i = c.indexOf(c.Members[i].Spec.Guest)
@@ -70,8 +69,9 @@ func (c *scratchSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
 	return c.Members[i], true
 }
 
-// entranceOf returns the IPv4 address to which redirects lead for a member. If its host is none, route passes connections on.
-func (c *scratchSite) entranceOf(m drill.Member) netip.Addr {
+// redirectTarget returns the IPv4 address to which a service's connections are redirected. If the service has no such address, it gets a loopback
+// address, from which routeAddresses forwards.
+func (c *drillSite) redirectTarget(m drill.Member) netip.Addr {
 	if host, _ := netip.ParseAddr(m.Spec.Spec.Host); host.Is4() && !host.IsUnspecified() {
 		return host
 	}
@@ -79,9 +79,9 @@ func (c *scratchSite) entranceOf(m drill.Member) netip.Addr {
 	return netip.AddrFrom4([4]byte{127, 63, byte(i >> 8), byte(i)})
 }
 
-// redirectsTo leads the virtual and the real port numbers of a member from one address to another.
+// redirectsTo returns the redirects that lead a service's virtual and real port numbers from one IP address to another.
 func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
-	const anyRoute = 1 // only a proxy would read it
+	const anyRoute = 1 // only a proxy would read the route number
 	byNumber := map[int]routing.Redirect{}
 	for _, place := range append(slices.Clone(m.Places), drill.Place{Ports: m.Spec.Spec.VirtualPorts()}) {
 		for port, number := range place.Ports {

@@ -1,4 +1,4 @@
-package agent
+package snapgroup
 
 import (
 	"errors"
@@ -12,8 +12,8 @@ import (
 func TestBarrierLeavesOutALateNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &barrier{arrived: map[string]bool{"quick": false, "slow": false, "hung": false}, passed: make(chan struct{}), moment: time.Now,
-			patience: func(string, rpc.CutStep) time.Duration { return time.Minute }}
+		b := &barrier{arrived: map[string]bool{"quick": false, "slow": false, "hung": false}, stepDone: make(chan struct{}), moment: time.Now,
+			timeout: func(string, rpc.CutStep) time.Duration { return time.Minute }}
 		began := time.Now()
 		slow := make(chan error)
 		time.AfterFunc(time.Second, func() {

@@ -1,4 +1,4 @@
-package agent
+package inside
 
 import (
 	"context"
@@ -17,28 +17,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A web server opens its port whatever its data are. So a drill asks programs without a health check for their first page.
+// A web server opens its port even if its data is broken. So a drill requests the first page of each program that has no health check.
 
 const (
-	httpPort = 80
-	// otherProtocolPatience bounds the visit of a port that may not speak HTTP.
-	otherProtocolPatience = 10 * time.Second
+	httpPort          = 80
+	pageRetryInterval = 500 * time.Millisecond
+	// nonHTTPTimeout limits a test request to a port that may not speak HTTP.
+	nonHTTPTimeout = 10 * time.Second
 )
 
-// visitAll returns the errors of the programs that are up, in the order of the members.
-func (c *scratchSite) visitAll(ctx context.Context) []error {
+// requestAllPages requests the first page of each running program, and returns the errors in the order of the drill's services.
+func (c *drillSite) requestAllPages(ctx context.Context) []error {
 	errs := make([]error, len(c.members))
 	var visits sync.WaitGroup
 	for i, m := range c.members {
-		if c.Whole && m.program && m.phase == memberUp {
-			visits.Go(func() { errs[i] = c.visit(ctx, m) })
+		if c.Whole && m.isProgram && m.phase == memberUp {
+			visits.Go(func() { errs[i] = c.requestPages(ctx, m) })
 		}
 	}
 	visits.Wait()
 	return errs
 }
 
-func (c *scratchSite) visit(ctx context.Context, m *siteMember) error {
+func (c *drillSite) requestPages(ctx context.Context, m *siteMember) error {
 	for _, port := range state.SortedKeys(m.Spec.Spec.Ports) {
 		v := state.Visit{Port: port, Host: "localhost", Path: "/"}
 		published := slices.IndexFunc(m.Visits, func(v state.Visit) bool { return v.Port == port })
@@ -54,39 +55,39 @@ func (c *scratchSite) visit(ctx context.Context, m *siteMember) error {
 }
 
 // awaitPage returns an error if a port keeps answering with a server error, or speaks HTTP and does not answer.
-func (c *scratchSite) awaitPage(ctx context.Context, m *siteMember, v state.Visit, isHTTP bool) error {
+func (c *drillSite) awaitPage(ctx context.Context, m *siteMember, v state.Visit, isHTTP bool) error {
 	r, in := c.instance(m.Member)
 	visitable, ok := c.module(m.Member).(activate.Visitable)
 	if !ok || !health.GetsRequest(r, v) {
 		return nil
 	}
-	timeout := otherProtocolPatience
+	timeout := nonHTTPTimeout
 	if isHTTP {
 		timeout = in.Spec.ReadyWithin()
 	}
-	for began := time.Now(); ; wait.For(ctx, visitPause) {
+	for began := time.Now(); ; wait.For(ctx, pageRetryInterval) {
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		status, err := visitable.Visit(limited, in, v, true)
 		cancel()
-		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // the start has judged that
+		isClosed := errors.Is(err, activate.ErrNotRunning) || errors.As(err, &activate.UnreachableError{}) // the service's start has already judged closed ports
 		isLate := time.Since(began) > in.Spec.ReadyWithin()
 		switch {
 		case isClosed, err != nil && !isHTTP, err == nil && !health.IsServerError(status):
 			return nil
 		case err != nil && isLate:
 			return fmt.Errorf("%s does not answer GET %s: %w", r.Service, v.Path, err)
-		case isLate, health.ReceptionOf(status) == health.Erring && time.Since(began) > warmUp:
+		case isLate, health.ReceptionOf(status) == health.Erring && time.Since(began) > warmUpPeriod:
 			return fmt.Errorf("%s answers GET %s with %d %s", r.Service, v.Path, status, http.StatusText(status))
 		}
 	}
 }
 
-// soughtOutside names something beyond the sandbox that a member has tried to reach; "" if none has.
-func (c *scratchSite) soughtOutside() string {
+// attemptedOutsideAccess names a host outside the sandbox that a service has tried to reach, or returns "" if none has tried.
+func (c *drillSite) attemptedOutsideAccess() string {
 	if name := c.unknownHost.Load(); name != nil {
 		return *name
 	}
-	text, _ := os.ReadFile("/proc/self/net/snmp") // without it nothing is known
+	text, _ := os.ReadFile("/proc/self/net/snmp") // if the file is unreadable, no attempt is reported
 	header, rest, _ := strings.Cut(string(text), "\n")
 	counts := strings.Fields(rest)
 	if i := slices.Index(strings.Fields(header), "OutNoRoutes"); i >= 0 && i < len(counts) && counts[i] != "0" {

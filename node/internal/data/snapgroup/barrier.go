@@ -1,4 +1,4 @@
-package agent
+package snapgroup
 
 import (
 	"context"
@@ -12,30 +12,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// errLeftOut says that the other nodes of a cut have gone on.
+// errLeftOut says that the other nodes of a snapshot group have continued without this node.
 var errLeftOut = errors.New("this node is too late for the snapshot group: the application's other volumes and databases are snapshotted without waiting for it")
 
-// barrier has the nodes of a cut take each step together. A node that fails or is late is left out from then on.
+// barrier makes the nodes of a snapshot group take each step together. A node that fails or is late is left out from then on.
 type barrier struct {
-	// patience returns how long the others are waited for once a node has reached a step; 0: that node sets no limit.
-	patience func(node string, step rpc.CutStep) time.Duration
-	moment   func() time.Time
+	// timeout returns how long the other nodes are waited for once a node has reached a step. With 0, that node sets no limit.
+	timeout func(node string, step rpc.CutStep) time.Duration
+	moment  func() time.Time
 
-	mu      sync.Mutex
-	cut     state.Cut
-	step    rpc.CutStep
-	arrived map[string]bool // has every node that is still in the cut
-	passed  chan struct{}   // closed when step ends
+	mu       sync.Mutex
+	cut      state.Cut
+	step     rpc.CutStep
+	arrived  map[string]bool // for each node that still takes part, whether it has reached the step
+	stepDone chan struct{}   // closed when the current step ends
 }
 
-// meet returns when all nodes have reached a step. apart are the node's stores that do not belong in the cut.
+// meet waits until all nodes have reached a step. apart names the node's volumes and databases that drop out of the snapshot group.
 func (b *barrier) meet(ctx context.Context, node string, step rpc.CutStep, apart []string) (state.Cut, error) {
 	passed, inTime := b.arrive(node, step, apart)
 	if !inTime {
 		return state.Cut{}, errLeftOut
 	}
-	if patience := b.patience(node, step); patience > 0 {
-		defer time.AfterFunc(patience, func() { b.dropLate(step) }).Stop()
+	if patience := b.timeout(node, step); patience > 0 {
+		defer time.AfterFunc(patience, func() { b.dropLateNodes(step) }).Stop()
 	}
 	select {
 	case <-passed:
@@ -59,7 +59,7 @@ func (b *barrier) arrive(node string, step rpc.CutStep, apart []string) (passed 
 	}
 	b.arrived[node] = true
 	b.cut.Stores = slices.DeleteFunc(slices.Clone(b.cut.Stores), func(service string) bool { return slices.Contains(apart, service) })
-	passed = b.passed
+	passed = b.stepDone
 	b.advance()
 	return passed, true
 }
@@ -71,7 +71,7 @@ func (b *barrier) leave(node string) {
 	b.advance()
 }
 
-func (b *barrier) dropLate(step rpc.CutStep) {
+func (b *barrier) dropLateNodes(step rpc.CutStep) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.step == step {
@@ -80,7 +80,7 @@ func (b *barrier) dropLate(step rpc.CutStep) {
 	}
 }
 
-// advance ends the step if nobody is missing.
+// advance ends the current step if all remaining nodes have reached it. The caller holds b.mu.
 func (b *barrier) advance() {
 	for _, isThere := range b.arrived {
 		if !isThere {
@@ -94,6 +94,6 @@ func (b *barrier) advance() {
 		b.arrived[node] = false
 	}
 	b.step++
-	close(b.passed)
-	b.passed = make(chan struct{})
+	close(b.stepDone)
+	b.stepDone = make(chan struct{})
 }

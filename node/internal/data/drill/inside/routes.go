@@ -1,4 +1,4 @@
-package agent
+package inside
 
 import (
 	"context"
@@ -18,25 +18,25 @@ import (
 
 const localHost = "127.0.0.1"
 
-// route leads the addresses that a service has in production to the member of a drill.
-func (c *scratchSite) route(ctx context.Context, m drill.Member, in activate.Instance) error {
-	if server, ok := c.module(m).(activate.StandIn); ok && c.StandIns[serverKey(m.Spec)] != nil {
-		routeToStandIn(ctx, m, in, server)
+// routeAddresses makes the addresses that a service has in production lead to its instance in the drill.
+func (c *drillSite) routeAddresses(ctx context.Context, m drill.Member, in activate.Instance) error {
+	if server, ok := c.module(m).(activate.StandIn); ok && c.StandIns[ServerKey(m.Spec)] != nil {
+		routeToTemporaryServer(ctx, m, in, server)
 	}
 	if in.Spec.Floating {
-		p, _ := c.running(ctx, m, in) // one that has ended answers nowhere
+		p, _ := c.findProcess(ctx, m, in) // a process that has ended has no ports
 		for name, port := range p.Ports {
 			address := keeper.Address{Host: in.Spec.Host, Port: in.Spec.Ports[name], Path: in.Spec.Sockets[name], Targets: []keeper.Target{{ID: p.Start, Port: port}}}
-			if err := c.agent.cfg.Keeper.SetAddress(ctx, address); err != nil {
+			if err := c.node.Keeper.SetAddress(ctx, address); err != nil {
 				return err
 			}
 		}
 	}
 	for _, place := range m.Places {
 		for name, port := range place.Ports {
-			for _, host := range append(slices.Clone(place.Hosts), c.entranceOf(m).String()) {
+			for _, host := range append(slices.Clone(place.Hosts), c.redirectTarget(m).String()) {
 				if host != in.Spec.Host {
-					forward(ctx, hostPort(host, port), hostPort(in.Spec.Host, in.Spec.Ports[name]))
+					forwardConnections(ctx, hostPort(host, port), hostPort(in.Spec.Host, in.Spec.Ports[name]))
 				}
 			}
 		}
@@ -44,34 +44,35 @@ func (c *scratchSite) route(ctx context.Context, m drill.Member, in activate.Ins
 	return nil
 }
 
-func routeToStandIn(ctx context.Context, m drill.Member, in activate.Instance, server activate.StandIn) {
+func routeToTemporaryServer(ctx context.Context, m drill.Member, in activate.Instance, server activate.StandIn) {
 	typ, socket := types.Of(in.Type), server.ServerFile(in.Settings)
 	for _, host := range append(slices.Clone(m.Places[0].Hosts), localHost) {
-		forward(ctx, net.JoinHostPort(host, typ.Port(in.Settings)), socket)
+		forwardConnections(ctx, net.JoinHostPort(host, typ.Port(in.Settings)), socket)
 	}
-	if usual := server.ServerFile(settingsOf(m)); filepath.IsAbs(usual) {
+	if usual := server.ServerFile(Settings(m)); filepath.IsAbs(usual) {
 		if info, err := os.Lstat(usual); err == nil && info.Mode().Type() == fs.ModeSocket {
-			_ = os.Remove(usual) // the dead likeness of the machine's
+			_ = os.Remove(usual) // the sandbox's dead copy of the machine's socket
 		}
-		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forward(ctx, usual, socket) != nil {
+		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forwardConnections(ctx, usual, socket) != nil {
 			_ = os.Chmod(usual, 0o666)
 		}
 	}
 	if in.Type != types.MySQL {
 		return
 	}
-	// A first login to MySQL differs between TCP and a socket, so it cannot pass from one to the other. Later ones can.
+	// A user's first login to MySQL differs between TCP and a socket, so it cannot be forwarded from one to the other. Later logins can, so log in
+	// once now.
 	for service, password := range in.Logins {
 		user := types.Login(typ.Database(in.Service, in.Settings), service)
-		_, _ = server.ServerVersion(ctx, overlaid(in.Settings, map[string]string{types.MySQLUsername.String(): user, types.MySQLPassword.String(): string(password)}))
+		_, _ = server.ServerVersion(ctx, mergeMaps(in.Settings, map[string]string{types.MySQLUsername.String(): user, types.MySQLPassword.String(): string(password)}))
 	}
 }
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// forward passes connections on until its listener is closed. It returns nil if the address is taken, as by a program
-// that listens on all hosts. An address is a path, or a host and a port.
-func forward(ctx context.Context, from, to string) net.Listener {
+// forwardConnections forwards connections until the returned listener is closed. It returns nil if the address is taken, as by a program that listens
+// on all addresses. An address is a socket path, or a host and a port.
+func forwardConnections(ctx context.Context, from, to string) net.Listener {
 	network := map[bool]string{true: "unix", false: "tcp"}
 	l, err := new(net.ListenConfig).Listen(ctx, network[filepath.IsAbs(from)], from)
 	if err != nil {

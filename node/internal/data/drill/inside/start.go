@@ -1,0 +1,237 @@
+package inside
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
+)
+
+// Many Compose files define no start order: their programs wait for each other, or exit until their dependency is there. So a drill starts databases
+// first, then all programs at once, and restarts programs that may have started too early.
+
+const (
+	// warmUpPeriod is how long a service may still refuse clients after it has counted as ready.
+	warmUpPeriod      = 20 * time.Second
+	drillRestartPause = 2 * time.Second
+)
+
+type memberPhase int
+
+const (
+	memberWaiting memberPhase = iota
+	memberStarting
+	memberUp
+	memberDown
+)
+
+// siteMember tracks one of a drill's services in the sandbox. Only the goroutine of drillSite.run changes it.
+type siteMember struct {
+	drill.Member
+	isProgram bool // true for a process that is not a database server
+	phase     memberPhase
+	attempts  int
+	began     time.Time // when its last start attempt began
+	firstUp   time.Time
+}
+
+type startResult struct {
+	member *siteMember
+	err    error
+}
+
+// startAll starts the drill's services until no further one can start. An error ends the drill.
+func (c *drillSite) startAll(ctx context.Context) error {
+	results := make(chan startResult, len(c.members))
+	for {
+		next := c.nextToStart()
+		for _, m := range next {
+			if err := c.loadData(ctx, m); err != nil {
+				return err
+			}
+		}
+		for _, m := range next {
+			c.launch(ctx, m, results)
+		}
+		if len(c.membersInPhase(memberStarting)) == 0 {
+			return nil
+		}
+		result := <-results
+		if err := c.handleStartResult(ctx, result.member, result.err); err != nil {
+			return err
+		}
+	}
+}
+
+func (c *drillSite) membersInPhase(phase memberPhase) []*siteMember {
+	return slices.DeleteFunc(slices.Clone(c.members), func(m *siteMember) bool { return m.phase != phase })
+}
+
+// nextToStart returns the next volume or database to start, or else all programs whose dependencies are up.
+func (c *drillSite) nextToStart() []*siteMember {
+	isStore := func(m *siteMember) bool { return !m.isProgram }
+	if slices.ContainsFunc(c.membersInPhase(memberStarting), isStore) {
+		return nil
+	}
+	ready := slices.DeleteFunc(c.membersInPhase(memberWaiting), func(m *siteMember) bool { return c.missingDependency(m) != "" })
+	if i := slices.IndexFunc(ready, isStore); i >= 0 {
+		return ready[i : i+1]
+	}
+	return ready
+}
+
+// missingDependency returns a service that must be up before m starts, or "" if all of them are up.
+func (c *drillSite) missingDependency(m *siteMember) string {
+	for _, other := range c.members {
+		if other.phase != memberUp && slices.Contains(m.After, other.Spec.Service) {
+			return other.Spec.Service
+		}
+	}
+	return ""
+}
+
+func (c *drillSite) loadData(ctx context.Context, m *siteMember) error {
+	if m.attempts > 0 {
+		return nil
+	}
+	err := c.restore(ctx, m.Member)
+	if err != nil {
+		err = fmt.Errorf("snapshot %d of %s cannot be loaded: %w", m.Snapshot.Generation, m.Spec.Service, err)
+	} else if m.Carried && m.IsTested() {
+		err = c.measureHostedDatabase(ctx, m.Member)
+	}
+	return c.recordFault(m.Spec.Service, m, plan.DrillDamaged, err)
+}
+
+func (c *drillSite) launch(ctx context.Context, m *siteMember, results chan<- startResult) {
+	m.phase = memberStarting
+	m.began = time.Now()
+	m.attempts++
+	if m.Spec.IsJob() { // running a job would not test the data
+		results <- startResult{member: m}
+		return
+	}
+	if m.attempts == 1 {
+		c.sendProgress(drill.Starting, m.Member)
+	}
+	_, in := c.instance(m.Member)
+	go func() {
+		if in.Attempt > 1 {
+			wait.For(ctx, drillRestartPause)
+		}
+		results <- startResult{m, c.module(m.Member).Start(ctx, in)}
+	}()
+}
+
+// handleStartResult processes the result of a service's start. A service that is up gets all the addresses at which the others look for it.
+func (c *drillSite) handleStartResult(ctx context.Context, m *siteMember, err error) error {
+	var exited *activate.ExitedError
+	switch {
+	case err == nil:
+		_, in := c.instance(m.Member)
+		err = activate.Untried(c.routeAddresses(ctx, m.Member, in))
+	case errors.As(err, &exited) && m.hasCompleted(exited.Exit):
+		err = nil
+	case errors.Is(err, keeper.ErrContainer), exited != nil && isResourceConflict(exited.Exit, err): // these failures do not show that the data is bad
+		err = activate.Untried(err)
+	case c.mayHaveStartedTooEarly(m):
+		m.phase = memberWaiting
+		return nil
+	}
+	if err != nil {
+		m.phase = memberDown
+		return c.recordFault(m.Spec.Service, m, plan.DrillNotStarted, fmt.Errorf("%s does not start: %w", m.Spec.Service, err))
+	}
+	m.phase = memberUp
+	if m.firstUp.IsZero() {
+		m.firstUp = time.Now()
+		c.retryFailedStarts()
+	}
+	return nil
+}
+
+func (m *siteMember) hasCompleted(exit activate.Exit) bool {
+	return m.isProgram && exit.Status() == 0 && reconcile.MayComplete(m.Spec)
+}
+
+// isResourceConflict reports whether a program has ended only because the drill's services share one node's memory and ports.
+func isResourceConflict(exit activate.Exit, err error) bool {
+	return exit.OutOfMemory && exit.Memory == 0 || strings.Contains(strings.ToLower(err.Error()), syscall.EADDRINUSE.Error())
+}
+
+func (c *drillSite) mayHaveStartedTooEarly(m *siteMember) bool {
+	return c.Whole && m.isProgram && slices.ContainsFunc(c.members, func(other *siteMember) bool {
+		return other != m && other.isProgram && m.began.Before(other.firstUp.Add(warmUpPeriod))
+	})
+}
+
+// retryFailedStarts lets the programs that failed to start try again, because another service has come up.
+func (c *drillSite) retryFailedStarts() {
+	c.report.Faults = slices.DeleteFunc(c.report.Faults, func(f plan.DrillFault) bool {
+		retry := f.Program && f.Kind == plan.DrillNotStarted
+		if retry {
+			c.member(f.Service).phase = memberWaiting
+		}
+		return retry
+	})
+}
+
+// exitError returns why a service that was up no longer runs, or nil if it runs or has completed its work.
+func (c *drillSite) exitError(ctx context.Context, m *siteMember) error {
+	r, in := c.instance(m.Member)
+	if hasProcess := in.Type == types.Process && !r.IsJob() || r.IsImageServer(); !hasProcess {
+		return nil
+	}
+	switch p, err := c.findProcess(ctx, m.Member, in); {
+	case p.Exit != nil && m.hasCompleted(*p.Exit):
+		return nil
+	case p.Exit != nil && isResourceConflict(*p.Exit, err):
+		return activate.Untried(err)
+	default:
+		return err
+	}
+}
+
+// restartExited queues a restart for each program that exited after it counted as ready, if it may have started too early. It reports whether there
+// was any.
+func (c *drillSite) restartExited(ctx context.Context) (again bool) {
+	for _, m := range c.membersInPhase(memberUp) {
+		if c.mayHaveStartedTooEarly(m) && c.exitError(ctx, m) != nil {
+			m.phase = memberWaiting
+			again = true
+		}
+	}
+	return again
+}
+
+// recordFault adds a fault of the named service, observed in the member in, to the report. It returns err if that fault ends the drill.
+func (c *drillSite) recordFault(service string, in *siteMember, kind plan.DrillFaultKind, err error) error {
+	if err == nil {
+		return nil
+	}
+	isFatal := kind == plan.DrillDamaged || !c.Whole
+	if db, isDatabase := c.database(in.Member); data.Hindered(err) {
+		kind = plan.DrillHindered
+	} else if isDatabase && db.ShowsDamage(err.Error()) {
+		kind = plan.DrillDamaged
+		isFatal = true
+	}
+	_, reason := Judge(err)
+	c.report.Faults = append(c.report.Faults, plan.DrillFault{Service: service, Kind: kind, Reason: reason, Program: in.isProgram})
+	if isFatal {
+		return err
+	}
+	return nil
+}
